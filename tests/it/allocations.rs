@@ -140,7 +140,7 @@ const SMALL_HEAP: isize = 64_000;
 
 /// Broadcasts for `seconds`, checks the deliveries, and returns the peak heap usage of a node.
 fn heap_peak(config: &Config, seconds: usize, payload_bytes: usize) -> isize {
-    let mut cluster = Cluster::new(config, None, |heap, work| {
+    let mut cluster = Cluster::new(bruit_core::Layers::ALL, config, None, |heap, work| {
         HEAP.set(*heap);
         work();
         *heap = HEAP.get();

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The top-level directories. A path in backticks starts with one of them, or is relative to `core/src`.
+/// The top-level directories. A path in backticks starts with one of them, or is relative to `core/src` or to the folder of a layer.
 const DIRECTORIES: [&str; 7] = [".ci", "core", "docs", "drivers", "fuzz", "sim", "tests"];
 
 #[test]
@@ -167,7 +167,7 @@ fn is_path(text: &str) -> bool {
 }
 
 fn find(path: &str) -> Option<PathBuf> {
-    ["", "core", "core/src"]
+    ["", "core", "core/src", "core/src/base", "core/src/membership", "core/src/data", "core/src/coordination"]
         .map(|directory| root().join(directory).join(path))
         .into_iter()
         .find(|file| file.exists())

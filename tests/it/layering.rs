@@ -1,60 +1,99 @@
-//! Checks the module layering of the core and the agent: each module may import only lower modules.
+//! Checks the module layering of the core, the shared driver and the agent: each module may import only lower modules.
 //!
 //! Modules in an import cycle cannot be understood separately. Plain data that several subsystems use belongs
 //! below those subsystems.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// The modules of `core/src`, the lowest first.
-const CORE_LAYERS: [&str; 24] = [
-    "base",
-    "status",
-    "wire",
-    "error",
-    "config",
-    "api",
-    "state_file",
-    "link",
-    "congestion",
-    "context",
-    "reconcile",
-    "membership",
-    "broadcast",
-    "query",
-    "quorum",
-    "store",
-    "kv",
-    "election",
-    "locks",
-    "placement",
-    "shards",
-    "requests",
-    "registers",
-    "admin",
+/// The folders of `core/src` with their subsystems, the lowest first. Code names a subsystem from the crate's root.
+const CORE_LAYERS: [(&str, &[&str]); 5] = [
+    (
+        "base",
+        &[
+            "status",
+            "wire",
+            "error",
+            "config",
+            "api",
+            "state_file",
+            "link",
+            "congestion",
+            "context",
+            "reconcile",
+        ],
+    ),
+    ("membership", &["swim", "quorum", "placement"]),
+    ("data", &["broadcast", "query", "store", "kv"]),
+    ("coordination", &["election", "locks", "shards", "requests", "registers", "admin"]),
+    ("node", &["subsystems"]),
 ];
-/// The modules that combine the subsystems. They are above all modules in [`CORE_LAYERS`].
-const TOP_MODULES: [&str; 4] = ["subsystems", "node", "explain", "readiness"];
+
+/// The modules of `drivers/common`, the lowest first.
+const DRIVER_LAYERS: [&str; 13] = [
+    "base",
+    "disk",
+    "discovery",
+    "error",
+    "platform",
+    "options",
+    "subscriptions",
+    "monitoring",
+    "driver",
+    "socket",
+    "handle",
+    "setup",
+    "udp",
+];
 
 /// The modules of the agent, the lowest first.
 const AGENT_LAYERS: [&str; 8] = ["base", "cli", "config", "protocol", "member", "client", "top", "offline"];
 
+fn source(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
+}
+
+/// Returns the core's modules, the lowest first. The utilities in `base` precede its subsystems, and the rest of
+/// `node` follows the router.
+fn core_order() -> Vec<&'static str> {
+    let subsystems = CORE_LAYERS.iter().flat_map(|(_, subsystems)| subsystems.iter().copied());
+    ["base"].into_iter().chain(subsystems).chain(["node"]).collect()
+}
+
 #[test]
-fn modules_import_only_lower_layers() {
-    let core = [&CORE_LAYERS[..], &TOP_MODULES].concat();
+fn core_subsystems_import_only_lower_ones() {
+    let order = core_order();
+    let root = source("core/src");
     let mut errors = Vec::new();
-    for (root, crate_root, order) in
-        [("core/src", "lib.rs", &core[..]), ("drivers/agent/src", "main.rs", &AGENT_LAYERS)]
+
+    let folders: BTreeSet<String> = modules(&code(&root.join("lib.rs"))).map(String::from).collect();
+    assert_eq!(folders, CORE_LAYERS.map(|(folder, _)| folder.to_owned()).into());
+
+    for (folder, subsystems) in CORE_LAYERS {
+        for name in modules(&code(&root.join(folder).with_extension("rs"))) {
+            let module = if subsystems.contains(&name) { name } else { folder };
+            assert!(order.contains(&module), "{folder}/{name} is missing from the layer order");
+            visit(&root.join(folder).join(name).with_extension("rs"), module, &order, &mut errors);
+        }
+    }
+    assert!(errors.is_empty(), "{} layering violations:\n{}", errors.len(), errors.join("\n"));
+}
+
+#[test]
+fn driver_and_agent_modules_import_only_lower_ones() {
+    let mut errors = Vec::new();
+    for (crate_root, order) in
+        [("drivers/common/src/lib.rs", &DRIVER_LAYERS[..]), ("drivers/agent/src/main.rs", &AGENT_LAYERS)]
     {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(root);
+        let crate_root = source(crate_root);
         let others = ["packaging", "unsupported"];
-        let all = code(&root.join(crate_root));
+        let all = code(&crate_root);
         let new = modules(&all).filter(|name| layer(order, name).is_none() && !others.contains(name));
         errors.extend(new.map(|name| format!("{name} is missing from the layer order")));
 
         for module in order {
-            visit(&root.join(module).with_extension("rs"), module, order, &mut errors);
+            visit(&crate_root.with_file_name(module).with_extension("rs"), module, order, &mut errors);
         }
     }
 
@@ -66,45 +105,41 @@ fn import_from_a_higher_layer_is_detected() {
     let source = "use crate::{id::NodeId, quorum::{Quorum, roster}};\nfn f() -> crate::node::Node { g() }";
     let imports = imports(source, "crate::");
     assert_eq!(imports, ["id", "node", "quorum"].map(String::from).into());
-    assert!(layer(&CORE_LAYERS, "quorum") > layer(&CORE_LAYERS, "membership"));
+    assert!(layer(&core_order(), "locks") > layer(&core_order(), "kv"));
 }
 
 #[test]
 fn files_within_module_have_no_import_cycles() {
     let mut cycles = Vec::new();
     for (root, modules) in [
-        ("../core/src", &[&CORE_LAYERS[..], &TOP_MODULES].concat()[..]),
-        ("../drivers/agent/src", &AGENT_LAYERS),
+        ("core/src", &CORE_LAYERS.map(|(folder, _)| folder)[..]),
+        ("drivers/common/src", &DRIVER_LAYERS),
+        ("drivers/agent/src", &AGENT_LAYERS),
     ] {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(root);
         for module in modules {
-            find_cycles(&root.join(module).with_extension("rs"), &mut cycles);
+            find_cycles(&source(root).join(module).with_extension("rs"), &mut cycles);
         }
     }
     assert!(cycles.is_empty(), "{cycles:?}");
 }
 
 #[test]
-fn driver_and_simulator_modules_have_no_import_cycles() {
+fn simulator_modules_have_no_import_cycles() {
+    let root = source("sim/src");
+    let names: BTreeSet<String> = modules(&code(&root.join("lib.rs"))).map(String::from).collect();
+
     let mut cycles = Vec::new();
-    for root in ["../drivers/common/src", "../sim/src"] {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(root);
-        let all = code(&root.join("lib.rs"));
-        let names: BTreeSet<String> = modules(&all).map(String::from).collect();
-
-        let mut uses = BTreeMap::new();
-        for name in &names {
-            let file = root.join(name).with_extension("rs");
-            let mut others = BTreeSet::new();
-            collect_imports(&file, &mut others);
-            others.retain(|other| other != name && names.contains(other));
-            uses.insert(name.clone(), others);
-            find_cycles(&file, &mut cycles);
-        }
-
-        cycles.extend(Some(cycle(uses)).filter(|cycle| !cycle.is_empty()));
+    let mut uses = BTreeMap::new();
+    for name in &names {
+        let file = root.join(name).with_extension("rs");
+        let mut others = BTreeSet::new();
+        collect_imports(&file, &mut others);
+        others.retain(|other| other != name && names.contains(other));
+        uses.insert(name.clone(), others);
+        find_cycles(&file, &mut cycles);
     }
 
+    cycles.extend(Some(cycle(uses)).filter(|cycle| !cycle.is_empty()));
     assert!(cycles.is_empty(), "{cycles:?}");
 }
 
@@ -170,7 +205,8 @@ fn layer(order: &[&str], module: &str) -> Option<usize> {
 
 /// Checks the imports of a file and of its non-test submodules.
 fn visit(file: &Path, module: &str, order: &[&str], errors: &mut Vec<String>) {
-    let code = code(file);
+    // Exported macros name the public paths, and a visibility names the enclosing modules.
+    let code = code(file).replace("$crate::", "").replace("pub(in crate::", "");
     let is_above =
         |other: &&String| layer(order, other).is_none_or(|other| Some(other) > layer(order, module));
     for other in imports(&code, "crate::").iter().filter(is_above) {

@@ -251,6 +251,16 @@ fn oversized_arguments_are_rejected() {
 }
 
 #[test]
+fn every_command_belongs_to_a_layer() {
+    let (lan, query) = cluster();
+    for command in commands(ORDINARY_SIZES, query) {
+        let actions = lan.nodes[&1].clone().handle(Event::Command(command.clone()), lan.now);
+        let is_unrouted = actions.contains(&Action::Answer(Err(crate::Rejected::MissingLayer)));
+        assert!(!is_unrouted, "no layer handles {}", variant(&command));
+    }
+}
+
+#[test]
 fn no_command_panics_with_empty_maximal_or_oversized_arguments() {
     run_all_commands(&[ZERO_SIZES, MAXIMAL_SIZES, EXCESSIVE_SIZES]);
 }

@@ -12,6 +12,7 @@ use crate::{Phase, Readiness, Rejected, Slot, Time, Write};
 /// Starts one member for each choice. The full ones hold elections.
 fn cluster(choices: &[Layers]) -> Lan {
     let mut lan = Lan::new(0);
+    lan.confirms_all_writes = true;
     for (id, layers) in (1..).zip(choices) {
         let mut config = Config::lan("test");
         if layers.has_coordination() {
@@ -88,6 +89,10 @@ fn member_without_coordination_shares_data_with_full_members() {
 
     let request = AdminRequest::new(AdminOp::RegisterStatus).on(NodeId(4));
     assert_eq!(lan.refused(1, Command::Administer(request)), Rejected::CannotForward(NodeId(4)));
+
+    lan.command(1, Command::Administer(AdminRequest::new(AdminOp::AddVoter(NodeId(4)))));
+    lan.run(10_000);
+    assert!(!lan.nodes[&1].quorum().votes(NodeId(4)));
 }
 
 #[test]
@@ -97,10 +102,14 @@ fn voter_without_coordination_counts_as_down() {
     let status =
         lan.nodes[&1].quorum().nodes().find(|listed| listed.id == NodeId(3)).map(|listed| listed.status);
     assert_eq!(status, Some(NodeStatus::Down));
+    assert!(
+        !lan.stored.iter().any(|(id, slot, ..)| (*id, *slot) == (3, Slot::Roster)),
+        "a wiped voter stays wiped"
+    );
     assert!(lan.nodes.values().any(|node| node.election().token(lan.now).is_some()));
 
     lan.nodes.remove(&2);
-    lan.run(30_000);
+    lan.run(90_000);
     for node in lan.nodes.values() {
         assert_eq!(
             (node.quorum().quorum_state(), node.election().token(lan.now)),

@@ -1,5 +1,8 @@
 //! The error types of the drivers' public API.
 
+pub(crate) mod json;
+pub(crate) mod register;
+
 use std::error::Error;
 use std::fmt;
 use std::io;
@@ -7,12 +10,12 @@ use std::net::SocketAddr;
 
 use bruit_core::{ConfigError, KeyringError, Rejected};
 
-use crate::journal::JournalError;
-use crate::keyring::KeyFileError;
-use crate::register_call::RegisterError;
-use crate::seed::BadSeed;
-use crate::state::StateError;
-use crate::text::harmless;
+use crate::base::seed::BadSeed;
+use crate::base::text::harmless;
+use crate::disk::journal::JournalError;
+use crate::disk::keyring::KeyFileError;
+use crate::disk::state::StateError;
+use crate::error::register::RegisterError;
 
 /// Formats an error with all its sources.
 #[cfg(feature = "udp")]

@@ -27,100 +27,82 @@
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "drivers are built on std, and one spelling reads better")]
 
-pub mod clock;
+mod base;
+mod discovery;
+mod disk;
 mod driver;
-mod entropy;
 mod error;
-mod flaw;
-mod follow;
-#[doc(hidden)]
-pub mod health;
-pub mod journal;
-mod keyring;
-mod live;
-mod lock;
-pub mod log;
-mod memory;
-mod messages;
-#[doc(hidden)]
-pub mod metrics;
-mod names;
-mod notices;
-mod oneshot;
+#[cfg(feature = "udp")]
+mod handle;
+mod monitoring;
 #[doc(hidden)]
 pub mod options;
-#[cfg(feature = "overlay")]
-pub mod overlay;
-mod path;
-mod peers;
-mod readers;
-mod register_call;
-mod responses;
-mod runtime;
-mod seed;
-#[doc(hidden)]
-pub mod simulator;
-mod sources;
-pub mod state;
-mod stop;
-mod store;
-#[doc(hidden)]
-pub mod text;
-mod trouble;
+mod platform;
+#[cfg(feature = "udp")]
+mod setup;
+#[cfg(feature = "udp")]
+mod socket;
+mod subscriptions;
 #[cfg(feature = "udp")]
 pub mod udp;
-mod view;
-mod waiters;
+
+pub use base::clock;
+#[doc(hidden)]
+pub use base::text;
+pub use disk::{journal, state};
+pub use monitoring::log;
+#[doc(hidden)]
+pub use monitoring::{health, metrics};
+#[cfg(feature = "overlay")]
+#[doc(inline)]
+pub use options::overlay;
+#[doc(hidden)]
+pub use platform::simulator;
 
 pub use bruit_core as core;
 
-pub use clock::Clock;
+pub use base::clock::Clock;
+#[doc(hidden)]
+pub use base::path::anchored;
+#[doc(hidden)]
+pub use base::seed::split_list;
+pub use base::seed::{BadSeed, Seed};
+pub use base::trouble::{BadLine, Trouble};
+pub use discovery::dns::RESOLVE_INTERVAL;
+pub use discovery::sources::{Feed, Source, Sources};
+pub use disk::journal::{Journal, JournalError, JournalSettings};
+pub use disk::keyring::{KeyFile, KeyFileError, Keys, Retire};
+pub use disk::state::{StateDir, StateError};
+#[doc(hidden)]
+pub use driver::live::LiveFollower;
+pub use driver::live::{LiveView, MemberMap};
 pub use driver::{Driver, LastWrites, SendAnew, Settings, Started};
-pub use entropy::new_key;
+pub use error::register::RegisterError;
 pub use error::{AcquireError, JoinError, RequestError, RotateError, StartError, ValueError};
-pub use follow::{Follower, KvFollower, KvUpdate, StoreUpdate};
-pub use health::HealthWarning;
-pub use journal::{Journal, JournalError, JournalSettings};
-pub use keyring::{KeyFile, KeyFileError, Keys, Retire};
-#[doc(hidden)]
-pub use live::LiveFollower;
-pub use live::{LiveView, MemberMap};
-pub use memory::MemoryNetwork;
-pub use messages::{Message, Messages};
-pub use metrics::{Metric, Metrics};
-pub use names::RESOLVE_INTERVAL;
-pub use notices::{DriverNotice, NOTICES_BYTES_MAX, NOTICES_MAX, NoticeSender, Notices, RecvError, notices};
-#[doc(hidden)]
-pub use path::anchored;
-pub use readers::Readers;
-pub use register_call::RegisterError;
-pub use responses::{QueryEnd, Response, Responses};
-pub use runtime::{Runtime, Socket, Waiting};
-#[doc(hidden)]
-pub use seed::split_list;
-pub use seed::{BadSeed, Seed};
-pub use sources::{Feed, Source, Sources};
-pub use state::{StateDir, StateError};
-pub use stop::StopReason;
-pub use trouble::{BadLine, Trouble};
-pub use view::View;
+pub use monitoring::health::HealthWarning;
+pub use monitoring::metrics::{Metric, Metrics};
+pub use monitoring::stop::StopReason;
+pub use platform::entropy::new_key;
+pub use platform::memory::MemoryNetwork;
+pub use platform::runtime::{Runtime, Socket, Waiting};
+pub use subscriptions::follow::{Follower, KvFollower, KvUpdate, StoreUpdate};
+pub use subscriptions::messages::{Message, Messages};
+pub use subscriptions::notices::{
+    DriverNotice, NOTICES_BYTES_MAX, NOTICES_MAX, NoticeSender, Notices, RecvError, notices,
+};
+pub use subscriptions::readers::Readers;
+pub use subscriptions::responses::{QueryEnd, Response, Responses};
+pub use subscriptions::view::View;
 
 #[doc(hidden)]
-pub use follow::Follows;
+pub use subscriptions::follow::Follows;
 
 // The handle macros expand in other crates, and need these items there.
 #[doc(hidden)]
 pub use serde::{Serialize, de::DeserializeOwned};
 
 #[doc(hidden)]
-pub fn to_json(value: &impl Serialize) -> Result<Vec<u8>, ValueError> {
-    Ok(serde_json::to_vec(value)?)
-}
+pub use error::json::{from_json, to_json};
 
 #[doc(hidden)]
-pub fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ValueError> {
-    Ok(serde_json::from_slice(bytes)?)
-}
-
-#[doc(hidden)]
-pub use waiters::Topic;
+pub use base::waiters::Topic;

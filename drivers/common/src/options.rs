@@ -2,6 +2,9 @@
 //!
 //! An error is a message without the option's name, which the caller adds.
 
+#[cfg(feature = "overlay")]
+pub mod overlay;
+
 use std::ffi::OsString;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::{IpAddr, SocketAddr};
@@ -11,14 +14,14 @@ use std::process;
 use bruit_core::limits::NAME_BYTES_MAX;
 use bruit_core::{Config, Keyring};
 
-use crate::keyring::Keys;
-use crate::seed::{BadSeed, Seed, split_list};
-use crate::text::shortened;
+use crate::base::seed::{BadSeed, Seed, split_list};
+use crate::base::text::shortened;
+use crate::disk::keyring::Keys;
 
 mod choices;
 mod spelling;
 
-pub use crate::flaw::plain_name;
+pub use crate::base::flaw::plain_name;
 pub use choices::{Choices, Naming};
 pub use spelling::{Spelling, trim_variable, voter_list_flaw};
 
@@ -98,7 +101,7 @@ pub fn lease_term(text: &str) -> Result<Option<std::time::Duration>, String> {
     if text.trim().eq_ignore_ascii_case("off") {
         Ok(None)
     } else {
-        crate::text::duration(text.trim()).map(Some)
+        crate::base::text::duration(text.trim()).map(Some)
     }
 }
 
@@ -285,7 +288,7 @@ pub fn select_keys(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entropy::new_key;
+    use crate::platform::entropy::new_key;
 
     fn selected(
         option: Option<&str>,

@@ -18,75 +18,51 @@
 //! An implementation adds a `WakeUp`, an event loop and the handle's waiting methods. The loop sleeps until a
 //! datagram arrives, `Turn::sleep` elapses or `WakeUp::wake_loop` is called.
 
-mod admin;
-mod basic_setup;
-mod custom;
-mod env;
-mod env_choices;
-mod gso;
-mod handle;
-mod lock;
-mod multicast;
-mod new_port;
-mod registers;
-mod request;
-mod setters;
-mod setup;
-mod shards;
-mod shared;
-mod singleton;
-mod socket;
-mod stats;
-mod tasks;
-mod trace;
-mod turn;
-mod voters;
+#[doc(hidden)]
+pub use crate::handle::admin::{AdminCall, AdminClient};
+#[doc(hidden)]
+pub use crate::handle::lock::LockUse;
+pub use crate::handle::methods::LeftForGood;
+#[doc(hidden)]
+pub use crate::handle::methods::{GOODBYE_WITHIN, LEAVE_SLACK, PING_TIMEOUT, has_given_up_vote};
+#[doc(hidden)]
+pub use crate::handle::registers::{REGISTER_PROBE_TIMEOUT, RegisterClient, UpdateConflicts};
+pub use crate::handle::request::Request;
+#[doc(hidden)]
+pub use crate::handle::request::{CancelOnDrop, REQUEST_TIMEOUT, RequestCall};
+#[doc(hidden)]
+pub use crate::handle::shards::{ShardUse, ShardsUse};
+#[doc(hidden)]
+pub use crate::handle::shared::{Shared, WakeUp};
+#[doc(hidden)]
+pub use crate::handle::singleton::{SingletonTurn, SingletonUse};
+pub use crate::handle::stats::{DriverStats, Status};
+#[doc(hidden)]
+pub use crate::handle::tasks::TaskEnd;
+pub use crate::handle::tasks::TaskResult;
+#[doc(hidden)]
+pub use crate::handle::turn::{Sockets, Turn};
+#[doc(hidden)]
+pub use crate::handle::voters::VoteRemoval;
+#[doc(hidden)]
+pub use crate::setup::basic::Setup;
+#[doc(hidden)]
+pub use crate::setup::env::{EnvSetup, JOIN_WAIT, has_started, start_result};
+#[doc(hidden)]
+pub use crate::setup::{NodeSetup, Opened, addresses};
+#[doc(hidden)]
+pub use crate::socket::gso::{Received, accept as accept_runs, receive};
+pub use crate::socket::multicast::{Interface, Multicast};
+pub use crate::socket::trace::{Direction, Traced};
 
 #[doc(hidden)]
-pub use admin::{AdminCall, AdminClient};
+pub use crate::base::oneshot::Call;
 #[doc(hidden)]
-pub use basic_setup::Setup;
-#[doc(hidden)]
-pub use env::{EnvSetup, JOIN_WAIT, has_started, start_result};
-#[doc(hidden)]
-pub use gso::{Received, accept as accept_runs, receive};
-pub use handle::LeftForGood;
-#[doc(hidden)]
-pub use handle::{GOODBYE_WITHIN, LEAVE_SLACK, PING_TIMEOUT, has_given_up_vote};
-#[doc(hidden)]
-pub use lock::LockUse;
-pub use multicast::{Interface, Multicast};
-#[doc(hidden)]
-pub use registers::{REGISTER_PROBE_TIMEOUT, RegisterClient, UpdateConflicts};
-pub use request::Request;
-#[doc(hidden)]
-pub use request::{CancelOnDrop, REQUEST_TIMEOUT, RequestCall};
-#[doc(hidden)]
-pub use setup::{NodeSetup, Opened, addresses};
-#[doc(hidden)]
-pub use shards::{ShardUse, ShardsUse};
-#[doc(hidden)]
-pub use shared::{Shared, WakeUp};
-#[doc(hidden)]
-pub use singleton::{SingletonTurn, SingletonUse};
-pub use stats::{DriverStats, Status};
-#[doc(hidden)]
-pub use tasks::TaskEnd;
-pub use tasks::TaskResult;
-pub use trace::{Direction, Traced};
-#[doc(hidden)]
-pub use turn::{Sockets, Turn};
-#[doc(hidden)]
-pub use voters::VoteRemoval;
-
+pub use crate::base::waiters::{Topic, Waiter};
 #[doc(hidden)]
 pub use crate::driver::{Heartbeat, IfBlocked};
 #[doc(hidden)]
-pub use crate::oneshot::Call;
-#[doc(hidden)]
-pub use crate::register_call::RegisterCall;
-#[doc(hidden)]
-pub use crate::waiters::{Topic, Waiter};
+pub use crate::error::register::RegisterCall;
 
 /// The names that every UDP driver re-exports at its root, so that applications need no other dependency.
 pub mod exports {
@@ -117,32 +93,32 @@ pub mod exports {
         Rejected, Reply, Route, Slot, Stats, StoreConfig, Tags, Time, Version, Write,
     };
 
-    pub use crate::clock::Clock;
-    pub use crate::entropy::new_key;
+    pub use crate::base::clock::Clock;
+    pub use crate::base::trouble::Trouble;
+    pub use crate::discovery::sources::Source;
+    pub use crate::disk::journal::JournalSettings;
+    pub use crate::disk::keyring::{KeyFile, Retire};
+    pub use crate::driver::live::{LiveView, MemberMap};
+    pub use crate::error::register::RegisterError;
     pub use crate::error::{AcquireError, JoinError, RequestError, RotateError, StartError, ValueError};
-    pub use crate::follow::{KvUpdate, StoreUpdate};
-    pub use crate::health::HealthWarning;
-    pub use crate::journal::JournalSettings;
-    pub use crate::keyring::{KeyFile, Retire};
-    pub use crate::live::{LiveView, MemberMap};
-    pub use crate::memory::MemoryNetwork;
-    pub use crate::messages::Message;
-    pub use crate::metrics::{Metric, Metrics};
-    pub use crate::notices::{DriverNotice, RecvError};
-    pub use crate::register_call::RegisterError;
-    pub use crate::responses::{QueryEnd, Response};
-    pub use crate::runtime::{Socket, Waiting};
-    pub use crate::sources::Source;
-    pub use crate::stop::StopReason;
-    pub use crate::trouble::Trouble;
+    pub use crate::monitoring::health::HealthWarning;
+    pub use crate::monitoring::metrics::{Metric, Metrics};
+    pub use crate::monitoring::stop::StopReason;
+    pub use crate::platform::entropy::new_key;
+    pub use crate::platform::memory::MemoryNetwork;
+    pub use crate::platform::runtime::{Socket, Waiting};
+    pub use crate::subscriptions::follow::{KvUpdate, StoreUpdate};
+    pub use crate::subscriptions::messages::Message;
+    pub use crate::subscriptions::notices::{DriverNotice, RecvError};
+    pub use crate::subscriptions::responses::{QueryEnd, Response};
+    pub use crate::subscriptions::view::View;
     pub use crate::udp::{
         Direction, DriverStats, Interface, LeftForGood, Request, Status, TaskResult, Traced,
     };
-    pub use crate::view::View;
 
     // Applications rarely name these types. They are documented in the crates that define them.
     #[doc(hidden)]
-    pub use crate::follow::{Follower, KvFollower};
+    pub use crate::subscriptions::follow::{Follower, KvFollower};
     #[doc(hidden)]
     pub use bruit_core::broadcast::{Ratio, Rounds};
     #[doc(hidden)]

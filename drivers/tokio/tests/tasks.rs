@@ -258,6 +258,7 @@ async fn a_blocked_runtime_gives_up_its_shards_only_on_request() {
         assert!(tasks.serving(TIMEOUT).await);
 
         block_until(|| bruit.metrics().get("runtime_blocked_seconds") >= Some(2));
+        assert!(bruit.metrics().warnings.iter().any(|warning| warning.kind == "runtime"));
         let owned = bruit.read(|node| node.shards("work").map(|set| set.owned().count()));
         assert_eq!(owned, Some(usize::from(!gives_up)));
 
@@ -268,18 +269,20 @@ async fn a_blocked_runtime_gives_up_its_shards_only_on_request() {
 #[tokio::test]
 async fn a_failing_task_raises_a_warning() {
     let bruit = sole_voter(false).await;
-    let mut notices = bruit.notices();
     bruit.spawn_singleton("job", |_| async { Err("a planned failure".into()) }).expect("the name is valid");
 
-    loop {
-        let notice = timeout(TIMEOUT, notices.recv()).await.expect("in time").expect("the node is running");
-        if let DriverNotice::Trouble(bruit_tokio::Trouble::Warning { kind, text }) = notice
-            && kind == "tasks"
-        {
-            assert!(text.contains("a planned failure"), "{text}");
-            return;
+    let warning = async {
+        loop {
+            if let Some(warning) =
+                bruit.metrics().warnings.into_iter().find(|warning| warning.kind == "tasks")
+            {
+                return warning;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
-    }
+    };
+    let warning = timeout(TIMEOUT, warning).await.expect("the failure is reported");
+    assert!(warning.text.contains("a planned failure"), "{warning:?}");
 }
 
 #[tokio::test]

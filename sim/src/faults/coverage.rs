@@ -180,6 +180,8 @@ mod tests {
             // Take the expected counts from the plan's JSON, which depends on neither the name table nor
             // `flatten`.
             let json = serde_json::to_string(&plan).expect("a plan can be serialized");
+            // An administrative request has a field of the same name.
+            let json = json.replace(r#""Administer":{"op""#, "");
             for (name, _) in json.split(r#""op":""#).skip(1).filter_map(|rest| rest.split_once('"')) {
                 *written.entry(name.to_owned()).or_default() += 1;
             }

@@ -27,7 +27,7 @@ pub(super) fn generate(seed: u64, nodes: u32, fault_period: Duration) -> Vec<Act
         };
 
         // Standbys and ordinary requests share the queues.
-        let request = if node.0 % 3 == 0 { Command::Lock } else { Command::LockAsStandby };
+        let request = if node.0.is_multiple_of(3) { Command::Lock } else { Command::LockAsStandby };
         act(at, request(name.clone()));
 
         // Some requests are repeated, and some locks are never released.

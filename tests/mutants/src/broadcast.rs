@@ -2,14 +2,14 @@
 
 use super::{By, Mutant};
 
-const DELIVERY: &str = "core/src/broadcast/delivery.rs";
-const EVICTION: &str = "core/src/broadcast/log/eviction.rs";
-const LOG: &str = "core/src/broadcast/log.rs";
-const RELAY: &str = "core/src/broadcast/relay.rs";
-const RETRY: &str = "core/src/broadcast/relay/retry.rs";
-const POLL: &str = "core/src/broadcast/repair/poll.rs";
-const REPAIR: &str = "core/src/broadcast/repair.rs";
-const SEEN: &str = "core/src/broadcast/log/seen.rs";
+const DELIVERY: &str = "core/src/data/broadcast/delivery.rs";
+const EVICTION: &str = "core/src/data/broadcast/log/eviction.rs";
+const LOG: &str = "core/src/data/broadcast/log.rs";
+const RELAY: &str = "core/src/data/broadcast/relay.rs";
+const RETRY: &str = "core/src/data/broadcast/relay/retry.rs";
+const POLL: &str = "core/src/data/broadcast/repair/poll.rs";
+const REPAIR: &str = "core/src/data/broadcast/repair.rs";
+const SEEN: &str = "core/src/data/broadcast/log/seen.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -127,7 +127,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "marks-are-never-compared",
         checks: &["CB4", "CM7"],
         patches: &[(
-            "core/src/broadcast.rs",
+            "core/src/data/broadcast.rs",
             "let peer = || peers.receiver(from.id).map(|_| from);",
             "let peer = || None;",
         )],
@@ -255,7 +255,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "what-is-under-way-never-goes-round",
         checks: &["B17"],
         patches: &[(
-            "core/src/broadcast/relay/delegates.rs",
+            "core/src/data/broadcast/relay/delegates.rs",
             "peers.intermediary_for(silent).or_else(any)",
             "_ = any;\n    peers.intermediary_for(silent)",
         )],
@@ -265,7 +265,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "unfinished-messages-are-asked-for-whole",
         checks: &["C8"],
         patches: &[(
-            "core/src/broadcast/repair.rs",
+            "core/src/data/broadcast/repair.rs",
             "rest.within(seq, seq).next().is_some()",
             "rest.is_empty()",
         )],
@@ -276,7 +276,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-retransmitted-query-runs-again",
         checks: &["CB12"],
-        patches: &[("core/src/query/direct.rs", "<= table.latest[slot(id)]", "< table.latest[slot(id)]")],
+        patches: &[(
+            "core/src/data/query/direct.rs",
+            "<= table.latest[slot(id)]",
+            "< table.latest[slot(id)]",
+        )],
         by: By::MixedSweep,
     },
 ];

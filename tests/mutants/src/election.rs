@@ -3,10 +3,10 @@
 
 use super::{By, Mutant};
 
-const ELECTION: &str = "core/src/election.rs";
-const VOTING: &str = "core/src/election/voting.rs";
-const ACCEPTOR: &str = "core/src/election/acceptor.rs";
-const PROPOSER: &str = "core/src/election/proposer.rs";
+const ELECTION: &str = "core/src/coordination/election.rs";
+const VOTING: &str = "core/src/coordination/election/voting.rs";
+const ACCEPTOR: &str = "core/src/coordination/election/acceptor.rs";
+const PROPOSER: &str = "core/src/coordination/election/proposer.rs";
 
 /// The exhaustive check of the lease.
 const MODEL: By = By::Model("election::model::two_leases_never_overlap");
@@ -98,7 +98,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "the-last-vote-decides-the-age-of-the-summary",
         checks: &["CE4", "E30"],
         patches: &[(
-            "core/src/election/summary.rs",
+            "core/src/coordination/election/summary.rs",
             "self.age.min(Duration::from_millis(millis.into()))",
             "Duration::from_millis(millis.into())",
         )],
@@ -151,7 +151,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-roster-counts-before-it-is-on-the-disk",
         checks: &["CE1", "E2"],
         patches: &[(
-            "core/src/quorum/rosters.rs",
+            "core/src/membership/quorum/rosters.rs",
             "if !durable || self.disk.has(roster_ref.version) {",
             "if true {",
         )],

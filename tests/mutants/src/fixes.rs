@@ -7,7 +7,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-copy-of-a-process-looks-like-a-replay",
         checks: &["CM2", "CM6"],
         patches: &[(
-            "core/src/link/seal/replay.rs",
+            "core/src/base/link/seal/replay.rs",
             "if incarnation > self.incarnation && sequence",
             "if false && incarnation > self.incarnation && sequence",
         )],
@@ -18,12 +18,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CM2", "CM6"],
         patches: &[
             (
-                "core/src/membership/detector/suspicion.rs",
+                "core/src/membership/swim/detector/suspicion.rs",
                 "when it sent them.\n            if let Some(suspicion) = members.suspicions.get_mut(&id) {",
                 "when it sent them.\n            if let Some(suspicion) = members.suspicions.get_mut(&id).filter(|_| false) {",
             ),
             (
-                "core/src/membership/detector/suspicion.rs",
+                "core/src/membership/swim/detector/suspicion.rs",
                 "            suspicion.is_regossiped = false;\n            suspicion.not_before",
                 "            suspicion.not_before",
             ),
@@ -33,14 +33,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "outdated-final-pings-are-not-repeated",
         checks: &["CM2", "CM6"],
-        patches: &[("core/src/membership/verdict.rs", "self.repeat_outdated_final_pings();", "")],
+        patches: &[("core/src/membership/swim/verdict.rs", "self.repeat_outdated_final_pings();", "")],
         by: By::Plan("the-last-word-of-a-node-that-stood-still-is-repeated"),
     },
     Mutant {
         name: "a-helper-drops-late-acks",
         checks: &["CM12"],
         patches: &[(
-            "core/src/membership/detector/relay.rs",
+            "core/src/membership/swim/detector/relay.rs",
             "cx.now + cx.config.membership.probe_interval * cx.backoff",
             "cx.now + cx.config.membership.probe_interval",
         )],
@@ -50,7 +50,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-spoofed-echo-changes-the-address",
         checks: &["CM17"],
         patches: &[(
-            "core/src/membership/lifecycle/join.rs",
+            "core/src/membership/swim/lifecycle/join.rs",
             "!was_asked && self.members.is_observation(seen, name)",
             "!was_asked",
         )],
@@ -61,12 +61,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE8", "CE10"],
         patches: &[
             (
-                "core/src/membership/lifecycle/join.rs",
+                "core/src/membership/swim/lifecycle/join.rs",
                 "was_live && !entry.reach().accepts_new_path()",
                 "was_live && false",
             ),
             (
-                "core/src/membership/lifecycle/join.rs",
+                "core/src/membership/swim/lifecycle/join.rs",
                 "if is_known_as_live(holder))",
                 "if is_known_as_live(holder) && false)",
             ),
@@ -77,7 +77,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "an-envelope-passes-only-one-forwarder",
         checks: &["CE8", "CE6"],
         patches: &[(
-            "core/src/membership/forward.rs",
+            "core/src/membership/swim/forward.rs",
             "filter(|id| *id != from.id && self.can_forward(*id, &message))",
             "filter(|_| false)",
         )],
@@ -86,20 +86,24 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "only-responsive-members-forward",
         checks: &["CE8", "CE10", "CB12", "CR3", "CK8"],
-        patches: &[("core/src/membership/forward.rs", "if chosen.is_empty() {", "if false {")],
+        patches: &[("core/src/membership/swim/forward.rs", "if chosen.is_empty() {", "if false {")],
         by: By::Plan("the-only-bridge-failed-its-last-probes"),
     },
     Mutant {
         name: "a-ring-of-one-way-links-has-no-forwarder",
         checks: &["CE8", "CE10", "CE6"],
-        patches: &[("core/src/membership/forward.rs", ".or_else(|| self.guess_forwarder(to.id, rng))", "")],
+        patches: &[(
+            "core/src/membership/swim/forward.rs",
+            ".or_else(|| self.guess_forwarder(to.id, rng))",
+            "",
+        )],
         by: By::Plan("a-ring-of-one-way-links-loses-lock-responses"),
     },
     Mutant {
         name: "an-ack-from-the-previous-address-counts",
         checks: &["CE8", "CE10", "CM2", "CM6", "CB12"],
         patches: &[(
-            "core/src/membership/detector/probe.rs",
+            "core/src/membership/swim/detector/probe.rs",
             "if probe.acks.record && probe.addr != addr {",
             "if false {",
         )],
@@ -109,7 +113,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "equal-rounds-refuse-each-other",
         checks: &["CE10"],
         patches: &[(
-            "core/src/election/schedule.rs",
+            "core/src/coordination/election/schedule.rs",
             "is_granted || is_preparing && self.proposer.round == vote_request.round",
             "is_granted || is_preparing && false",
         )],
@@ -118,32 +122,32 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "multicast-skips-a-member-with-a-short-queue",
         checks: &["CB6"],
-        patches: &[("core/src/broadcast/submit.rs", "/ 8 / len).max(2)", "/ 8 / len)")],
+        patches: &[("core/src/data/broadcast/submit.rs", "/ 8 / len).max(2)", "/ 8 / len)")],
         by: By::Plan("multicast-skips-a-member-that-is-one-message-behind"),
     },
     Mutant {
         name: "a-higher-epoch-is-reported-only-once",
         checks: &["CB4", "CB6"],
-        patches: &[("core/src/broadcast/delivery.rs", "self.log.on_duplicate(id);", "let _ = id;")],
+        patches: &[("core/src/data/broadcast/delivery.rs", "self.log.on_duplicate(id);", "let _ = id;")],
         by: By::Plan("report-of-a-higher-epoch-is-lost"),
     },
     Mutant {
         name: "a-missed-epoch-is-lost-immediately",
         checks: &["CB3"],
-        patches: &[("core/src/broadcast/log.rs", "if epochs[0].epoch < epoch {", "if true {")],
+        patches: &[("core/src/data/broadcast/log.rs", "if epochs[0].epoch < epoch {", "if true {")],
         by: By::Plan("a-missed-epoch-lies-between-two-open-ones"),
     },
     Mutant {
         name: "a-poll-keeps-outdated-responses",
         checks: &["CB3"],
-        patches: &[("core/src/broadcast/repair.rs", " || poll.has_awaited_silent_member() {", " {")],
+        patches: &[("core/src/data/broadcast/repair.rs", " || poll.has_awaited_silent_member() {", " {")],
         by: By::Plan("a-stale-timeout-keeps-outdated-poll-responses"),
     },
     Mutant {
         name: "a-write-waits-behind-broadcasts",
         checks: &["CK8"],
         patches: &[(
-            "core/src/broadcast/queue/peer.rs",
+            "core/src/data/broadcast/queue/peer.rs",
             "if is_behind_others &&",
             "if false && is_behind_others &&",
         )],
@@ -153,7 +157,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-stale-round-trip-delays-query-retries",
         checks: &["CB12"],
         patches: &[(
-            "core/src/query.rs",
+            "core/src/data/query.rs",
             "estimate.min((deadline.since(cx.now) / 4)",
             "estimate.min((deadline.since(cx.now) * 1_000)",
         )],
@@ -162,14 +166,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-stale-round-trip-delays-register-retries",
         checks: &["CR3"],
-        patches: &[("core/src/registers.rs", "estimate.min(request_timeout / 4)", "estimate")],
+        patches: &[("core/src/coordination/registers.rs", "estimate.min(request_timeout / 4)", "estimate")],
         by: By::Plan("a-stale-round-trip-outlasts-a-register-request"),
     },
     Mutant {
         name: "late-register-retries-are-throttled",
         checks: &["CR3"],
         patches: &[(
-            "core/src/registers/client.rs",
+            "core/src/coordination/registers/client.rs",
             "Attempt::Retry && is_late {",
             "Attempt::Retry && is_late && false {",
         )],
@@ -179,7 +183,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "one-failed-download-causes-no-handover",
         checks: &["CR3"],
         patches: &[(
-            "core/src/registers/leader.rs",
+            "core/src/coordination/registers/leader.rs",
             "env.voters.iter().any(|id| term.rounds.has_failed_download(*id))",
             "env.voters.iter().filter(|id| term.rounds.has_failed_download(**id)).count() * 2 >= env.voters.len()",
         )],
@@ -188,7 +192,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "results-outlive-their-generation",
         checks: &["CR1"],
-        patches: &[("core/src/registers/protocol.rs", "self.leader.withhold_results();", "")],
+        patches: &[("core/src/coordination/registers/protocol.rs", "self.leader.withhold_results();", "")],
         by: By::Plan("register-result-outlives-its-generation"),
     },
 ];

@@ -2,7 +2,7 @@
 
 use super::{By, IDENTITY, LOCAL, Mutant};
 
-const ID_CLAIM: &str = "core/src/membership/id_claim.rs";
+const ID_CLAIM: &str = "core/src/membership/swim/id_claim.rs";
 
 const MODEL: By =
     By::Model("membership::id_claim::identity::model::exactly_one_duplicate_survives_every_interleaving");

@@ -2,15 +2,15 @@
 
 use super::{By, Mutant};
 
-const KV: &str = "core/src/kv.rs";
-const TABLE: &str = "core/src/kv/table.rs";
-const WRITE: &str = "core/src/kv/write.rs";
+const KV: &str = "core/src/data/kv.rs";
+const TABLE: &str = "core/src/data/kv/table.rs";
+const WRITE: &str = "core/src/data/kv/write.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-member-without-the-keys-is-ready",
         checks: &["CK5"],
-        patches: &[("core/src/readiness.rs", "keys if keys.is_complete() =>", "_ if true =>")],
+        patches: &[("core/src/node/readiness.rs", "keys if keys.is_complete() ||", "_ if true ||")],
         by: By::StoreSweep,
     },
     Mutant {
@@ -38,7 +38,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "keys-are-never-compared",
         checks: &["CK4"],
-        patches: &[("core/src/kv/compare.rs", "self.comparison.set(id, sum);", "let _ = sum;")],
+        patches: &[("core/src/data/kv/compare.rs", "self.comparison.set(id, sum);", "let _ = sum;")],
         by: By::WideSweep,
     },
     Mutant {
@@ -61,7 +61,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-full-cache-drops-store-payloads",
         checks: &["CK4", "CK8", "CM7"],
         patches: &[(
-            "core/src/broadcast/store_payload.rs",
+            "core/src/data/broadcast/store_payload.rs",
             "if to.is_some_and(|to| is_full ||",
             "if self.log.cache.bytes() + bytes.len() + 130 > cx.config.broadcast.cache_bytes_max as usize || to.is_some_and(|to| is_full ||",
         )],
@@ -71,7 +71,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "the-kv-file-is-truncated-at-the-quota",
         checks: &["CK7"],
         patches: &[(
-            "core/src/kv/disk.rs",
+            "core/src/data/kv/disk.rs",
             "for (key, entry) in values.chain(self.table.tombstones()) {",
             "let mut bytes = 0;\n            for (key, entry) in values.chain(self.table.tombstones()) {\n                bytes += entry.bytes(key);\n                if bytes > cx.config.store.quota_bytes as usize { break; }",
         )],

@@ -2,12 +2,12 @@
 
 use super::{By, Mutant};
 
-const LOCKS: &str = "core/src/locks.rs";
-const CLIENT: &str = "core/src/locks/client.rs";
-const TABLE: &str = "core/src/locks/table.rs";
-const COUNTERS: &str = "core/src/locks/counters.rs";
-const SUMMARY: &str = "core/src/election/summary.rs";
-const PROPOSER: &str = "core/src/election/proposer.rs";
+const LOCKS: &str = "core/src/coordination/locks.rs";
+const CLIENT: &str = "core/src/coordination/locks/client.rs";
+const TABLE: &str = "core/src/coordination/locks/table.rs";
+const COUNTERS: &str = "core/src/coordination/locks/counters.rs";
+const SUMMARY: &str = "core/src/coordination/election/summary.rs";
+const PROPOSER: &str = "core/src/coordination/election/proposer.rs";
 
 const EXPIRED_LEASE: &str =
     "if self.table.lease != 0 && Some(self.table.lease) != lease && !self.finishes_unlocks(cx.now) {";
@@ -219,8 +219,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE6"],
         patches: &[(
             TABLE,
-            "self.queues.get_mut(name)?",
-            "self.queues.get_mut(name).filter(|_| self.len < self.limits.entries)?",
+            "self.queues.get_mut(name)?;",
+            "self.queues.get_mut(name).filter(|_| self.len < self.limits.entries)?;",
         )],
         by: By::Scenario("progress::existing_waiters_are_served_when_the_lock_table_is_full"),
     },

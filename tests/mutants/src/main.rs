@@ -64,13 +64,13 @@ enum By {
     Unit(&'static str),
 }
 
-const RULES: &str = "core/src/membership/rules.rs";
-const IDENTITY: &str = "core/src/membership/id_claim/identity.rs";
-const LOCAL: &str = "core/src/membership/lifecycle/local.rs";
-const SUSPICION: &str = "core/src/membership/detector/suspicion.rs";
-const JOIN: &str = "core/src/membership/lifecycle/join.rs";
-const HEAL: &str = "core/src/membership/lifecycle/heal.rs";
-const LEAVE: &str = "core/src/membership/lifecycle/leave.rs";
+const RULES: &str = "core/src/membership/swim/rules.rs";
+const IDENTITY: &str = "core/src/membership/swim/id_claim/identity.rs";
+const LOCAL: &str = "core/src/membership/swim/lifecycle/local.rs";
+const SUSPICION: &str = "core/src/membership/swim/detector/suspicion.rs";
+const JOIN: &str = "core/src/membership/swim/lifecycle/join.rs";
+const HEAL: &str = "core/src/membership/swim/lifecycle/heal.rs";
+const LEAVE: &str = "core/src/membership/swim/lifecycle/leave.rs";
 
 const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -165,7 +165,7 @@ const MUTANTS: &[Mutant] = &[
         name: "gossip-without-limit",
         checks: &["CM9"],
         patches: &[(
-            "core/src/membership/table/queue.rs",
+            "core/src/membership/swim/table/queue.rs",
             "PackResult::Packed if transmissions < limit",
             "PackResult::Packed if transmissions < 8 * limit",
         )],
@@ -175,7 +175,7 @@ const MUTANTS: &[Mutant] = &[
         name: "datagrams-above-the-mtu",
         checks: &["CM9"],
         patches: &[(
-            "core/src/link/writer.rs",
+            "core/src/base/link/writer.rs",
             "let end = start + usize::from(mtu) -",
             "let end = start + 2 * usize::from(mtu) -",
         )],
@@ -186,7 +186,7 @@ const MUTANTS: &[Mutant] = &[
         checks: &["CM10"],
         patches: &[
             (
-                "core/src/wire/envelope.rs",
+                "core/src/base/wire/envelope.rs",
                 "if cluster.is_some_and(|cluster| header.cluster != cluster) {",
                 "if cluster == Some(1) {",
             ),
@@ -248,7 +248,7 @@ const MUTANTS: &[Mutant] = &[
         name: "entries-are-not-counted",
         checks: &["CS10"],
         patches: &[(
-            "core/src/membership/table.rs",
+            "core/src/membership/swim/table.rs",
             "        self.counts.replace(Counts::default(), Counts::of(self.rows.head(row)));\n",
             "",
         )],

@@ -2,9 +2,9 @@
 
 use super::{By, Mutant};
 
-const PATHS: &str = "core/src/membership/paths.rs";
-const REACH: &str = "core/src/membership/table/reach.rs";
-const PROBE: &str = "core/src/membership/detector/probe.rs";
+const PATHS: &str = "core/src/membership/swim/paths.rs";
+const REACH: &str = "core/src/membership/swim/table/reach.rs";
+const PROBE: &str = "core/src/membership/swim/detector/probe.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -59,7 +59,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "joins-keep-their-port",
         checks: &["CM7", "CM10"],
         patches: &[(
-            "core/src/membership/lifecycle/join_targets.rs",
+            "core/src/membership/swim/lifecycle/join_targets.rs",
             "self.uses_new_port = may_be_load_balanced",
             "self.uses_new_port = false && may_be_load_balanced",
         )],

@@ -11,7 +11,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "register-tables-have-no-identity",
         checks: &["CR5"],
         patches: &[(
-            "core/src/registers/lineage.rs",
+            "core/src/coordination/registers/lineage.rs",
             "(has_same_id || has_same_term)",
             "(has_same_id || has_same_term || true)",
         )],
@@ -20,14 +20,18 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-replaced-table-is-not-announced",
         checks: &["CR5"],
-        patches: &[("core/src/registers/replica.rs", "if !self.lineage().is_blank() &&", "if false &&")],
+        patches: &[(
+            "core/src/coordination/registers/replica.rs",
+            "if !self.lineage().is_blank() &&",
+            "if false &&",
+        )],
         by: By::SmallSweep,
     },
     Mutant {
         name: "a-conditional-delete-always-succeeds",
         checks: &["CR1"],
         patches: &[(
-            "core/src/registers/table.rs",
+            "core/src/coordination/registers/table.rs",
             "if !expect.holds(version) {",
             "if !expect.holds(version) && value.is_some() {",
         )],
@@ -37,7 +41,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "an-expired-read-gets-no-result",
         checks: &["CR2"],
         patches: &[(
-            "core/src/registers/client.rs",
+            "core/src/coordination/registers/client.rs",
             "env.complete(pending.seq, Err(error));",
             "if pending.request.has_effect() { env.complete(pending.seq, Err(error)); }",
         )],
@@ -47,7 +51,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "an-idle-client-never-confirms-the-term",
         checks: &["CR3"],
         patches: &[(
-            "core/src/registers/client.rs",
+            "core/src/coordination/registers/client.rs",
             "self.state_poll.next_attempt(env)",
             "self.state_poll.next_attempt(env).filter(|_| self.report.is_none())",
         )],
@@ -57,7 +61,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "an-idle-leader-repeats-its-request",
         checks: &["CR4"],
         patches: &[(
-            "core/src/registers/rounds.rs",
+            "core/src/coordination/registers/rounds.rs",
             "status.process.boot != *boot",
             "status.process.boot != *boot || *id != env.me",
         )],
@@ -67,7 +71,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-restart-counts-as-a-wiped-disk",
         checks: &["CR6"],
         patches: &[(
-            "core/src/registers/quorum.rs",
+            "core/src/coordination/registers/quorum.rs",
             "status.process.disk != listed.disk",
             "status.process.disk != listed.disk || listed.boot != 0",
         )],
@@ -77,7 +81,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-register-majority-counts-member-ids",
         checks: &["I1"],
         patches: &[(
-            "core/src/registers/quorum.rs",
+            "core/src/coordination/registers/quorum.rs",
             "(self.process == listed || is_trusted)",
             "(self.process.boot != 0 || is_trusted)",
         )],
@@ -87,7 +91,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "every-register-disk-is-trusted",
         checks: &["I1"],
         patches: &[(
-            "core/src/registers/quorum.rs",
+            "core/src/coordination/registers/quorum.rs",
             "self.trusts_disk && self.process.disk",
             "self.process.disk",
         )],
@@ -97,7 +101,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "full-attendance-ignores-wiped-disks",
         checks: &["I2"],
         patches: &[(
-            "core/src/registers/quorum.rs",
+            "core/src/coordination/registers/quorum.rs",
             "wiped.len() > set.len() / 2",
             "wiped.len() > set.len()",
         )],
@@ -107,7 +111,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "full-attendance-counts-a-late-process",
         checks: &["I2"],
         patches: &[(
-            "core/src/registers/rounds.rs",
+            "core/src/coordination/registers/rounds.rs",
             ".first_seen_ticket == self.ticket",
             ".first_seen_ticket > self.ticket",
         )],
@@ -116,14 +120,18 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "the-replica-set-changes-in-one-step",
         checks: &["I6"],
-        patches: &[("core/src/registers/quorum.rs", "vec![current.clone(), next]", "vec![next]")],
+        patches: &[(
+            "core/src/coordination/registers/quorum.rs",
+            "vec![current.clone(), next]",
+            "vec![next]",
+        )],
         by: By::Unit("registers::tests::failures::wiping_a_majority_requires_a_recovery"),
     },
     Mutant {
         name: "a-takeover-counts-only-the-voters",
         checks: &["I3"],
         patches: &[(
-            "core/src/registers/takeover.rs",
+            "core/src/coordination/registers/takeover.rs",
             "match count_responses(&latest.sets,",
             "match count_responses(&[],",
         )],
@@ -133,7 +141,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-new-leader-keeps-its-own-table",
         checks: &["I3"],
         patches: &[(
-            "core/src/registers/takeover.rs",
+            "core/src/coordination/registers/takeover.rs",
             "let finding = find_latest(&copies, env.voters);",
             "let finding = if copies.iter().any(|(id, _)| *id == env.me) { Finding::Latest(env.me) } else { find_latest(&copies, env.voters) };",
         )],
@@ -143,7 +151,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "the-leader-reads-registers-locally",
         checks: &["I5"],
         patches: &[(
-            "core/src/registers/term.rs",
+            "core/src/coordination/registers/term.rs",
             "if !sessions.uncommitted.is_empty() {",
             "if self.rounds.unsent_bytes == 0 { sessions.release_results(env); } else {",
         )],
@@ -153,7 +161,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-replica-ignores-its-promise",
         checks: &["I4"],
         patches: &[(
-            "core/src/registers/replica.rs",
+            "core/src/coordination/registers/replica.rs",
             "if ballot > self.promised {",
             "if ballot != self.promised {",
         )],
@@ -163,7 +171,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-replica-ignores-a-gap",
         checks: &["I4"],
         patches: &[(
-            "core/src/registers/replica.rs",
+            "core/src/coordination/registers/replica.rs",
             "let stamp = Stamp { index: previous.index + 1, ..head };",
             "let stamp = Stamp { index: previous.index + 1, ..head };\nif self.table.exists() { previous = previous.min(self.table.stamp); }",
         )],
@@ -173,7 +181,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-replica-responds-before-its-write",
         checks: &["I4"],
         patches: &[(
-            "core/src/registers/disk.rs",
+            "core/src/coordination/registers/disk.rs",
             "let waiting = match self.writing {",
             "env.send(to, Message::Ack(ack.clone()));\nlet waiting = match self.writing {",
         )],
@@ -182,21 +190,29 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-register-promise-is-not-restored",
         checks: &["I4"],
-        patches: &[("core/src/registers/replica.rs", "replica.promised = header.promised;", "")],
+        patches: &[("core/src/coordination/registers/replica.rs", "replica.promised = header.promised;", "")],
         by: By::Unit("registers::tests::formats::promise_is_restored_from_the_log"),
     },
     Mutant {
         name: "creation-discards-a-foreign-table",
         checks: &["I7"],
-        patches: &[("core/src/registers/takeover.rs", "|(_, ack)| ack.status.stamp.exists()", "|_| false")],
+        patches: &[(
+            "core/src/coordination/registers/takeover.rs",
+            "|(_, ack)| ack.status.stamp.exists()",
+            "|_| false",
+        )],
         by: By::Unit("registers::tests::failures::table_of_an_earlier_generation_is_adopted_only_on_request"),
     },
     Mutant {
         name: "lost-registers-are-created-again",
         checks: &["CR1"],
         patches: &[
-            ("core/src/registers/takeover.rs", "env.register_use() > RegisterUse::None", "false"),
-            ("core/src/registers/replica.rs", "env.register_use() > RegisterUse::None", "false"),
+            (
+                "core/src/coordination/registers/takeover.rs",
+                "env.register_use() > RegisterUse::None",
+                "false",
+            ),
+            ("core/src/coordination/registers/replica.rs", "env.register_use() > RegisterUse::None", "false"),
         ],
         by: By::SmallSweep,
     },
@@ -204,7 +220,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-removal-counts-full-disks",
         checks: &["CR7"],
         patches: &[(
-            "core/src/quorum/rosters/replicas.rs",
+            "core/src/membership/quorum/rosters/replicas.rs",
             "!removes_replica ||",
             "true || !removes_replica ||",
         )],
@@ -213,26 +229,34 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-duplicate-register-request-runs-again",
         checks: &["I8"],
-        patches: &[("core/src/registers/sessions.rs", " && !session.results.contains_key(&seq)", "")],
+        patches: &[(
+            "core/src/coordination/registers/sessions.rs",
+            " && !session.results.contains_key(&seq)",
+            "",
+        )],
         by: RANDOM_RUNS,
     },
     Mutant {
         name: "a-write-is-resent-to-the-next-term",
         checks: &["I8"],
-        patches: &[("core/src/registers/client.rs", "if pending.request.has_effect() {", "if false {")],
+        patches: &[(
+            "core/src/coordination/registers/client.rs",
+            "if pending.request.has_effect() {",
+            "if false {",
+        )],
         by: RANDOM_RUNS,
     },
     Mutant {
         name: "a-request-below-the-floor-runs",
         checks: &["I8"],
-        patches: &[("core/src/registers/sessions.rs", "if seq >= session.floor && ", "if ")],
+        patches: &[("core/src/coordination/registers/sessions.rs", "if seq >= session.floor && ", "if ")],
         by: RANDOM_RUNS,
     },
     Mutant {
         name: "a-read-records-no-fence",
         checks: &["I9"],
         patches: &[(
-            "core/src/registers/term.rs",
+            "core/src/coordination/registers/term.rs",
             "if !changes.is_empty() {",
             "if !changes.is_empty() && !matches!(outcome, Outcome::Value(_)) {",
         )],
@@ -243,12 +267,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CR3"],
         patches: &[
             (
-                "core/src/registers/handover.rs",
+                "core/src/coordination/registers/handover.rs",
                 "best_candidate(&faster, env)",
                 "best_candidate(&faster[..0], env)",
             ),
             (
-                "core/src/subsystems.rs",
+                "core/src/node/subsystems/coordination.rs",
                 "= self.unconfirmed.has_stalled_registers(",
                 "= false && self.unconfirmed.has_stalled_registers(",
             ),
@@ -258,7 +282,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-wiped-voter-needs-no-confirmation",
         checks: &["CE1", "CE4", "CE7", "CH1"],
-        patches: &[("core/src/quorum/rosters/confirm.rs", "self.local.is_confirmed = false;", "")],
+        patches: &[("core/src/membership/quorum/rosters/confirm.rs", "self.local.is_confirmed = false;", "")],
         by: By::SmallSweep,
     },
 ];

@@ -1,16 +1,16 @@
-//! Mutants of the rules that shorten the waits after a start. Each is a flaw of `core/src/election/recovery_model.rs`.
+//! Mutants of the rules that shorten the waits after a start. Each is a flaw of `core/src/coordination/election/recovery_model.rs`.
 
 use super::{By, Mutant};
 
-const START: &str = "core/src/election/start.rs";
-const SAVED: &str = "core/src/election/saved.rs";
+const START: &str = "core/src/coordination/election/start.rs";
+const SAVED: &str = "core/src/coordination/election/saved.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "an-empty-disk-makes-a-founder",
         checks: &["E25"],
         patches: &[(
-            "core/src/quorum/rosters/confirm.rs",
+            "core/src/membership/quorum/rosters/confirm.rs",
             "HasFoundedCluster) && peers.is_founder_for(id)",
             "HasFoundedCluster)",
         )],
@@ -25,7 +25,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "the-author-of-a-first-roster-believes-gossip",
         checks: &["E25"],
-        patches: &[("core/src/quorum/bootstrap.rs", "bootstrap.pinged.get(&id) == Some(&true) && ", "")],
+        patches: &[(
+            "core/src/membership/quorum/bootstrap.rs",
+            "bootstrap.pinged.get(&id) == Some(&true) && ",
+            "",
+        )],
         by: By::Unit("locks::tests::restarts::author_without_acks_founds_no_cluster"),
     },
     Mutant {
@@ -34,11 +38,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[
             (START, "self.is_in_first_run && cx.trusts_disk()", "self.is_in_first_run"),
             (
-                "core/src/quorum/bootstrap.rs",
+                "core/src/membership/quorum/bootstrap.rs",
                 "if role != Role::Passive && cx.trusts_disk() {",
                 "if role != Role::Passive {",
             ),
-            ("core/src/quorum/bootstrap.rs", "if !cx.trusts_disk() || ", "if "),
+            ("core/src/membership/quorum/bootstrap.rs", "if !cx.trusts_disk() || ", "if "),
         ],
         by: By::Unit("locks::tests::restarts::diskless_voters_found_no_cluster"),
     },
@@ -61,7 +65,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-resumed-voter-votes-before-it-writes",
         checks: &["E25"],
-        patches: &[("core/src/election.rs", "saved.as_ref().map_or(0, |saved| saved.ballot)", "0")],
+        patches: &[(
+            "core/src/coordination/election.rs",
+            "saved.as_ref().map_or(0, |saved| saved.ballot)",
+            "0",
+        )],
         by: By::Unit(
             "locks::tests::restarts::resumed_voter_grants_no_renewal_before_its_saved_votes_are_outdated",
         ),
@@ -86,7 +94,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-declaration-ends-any-lease-of-its-member",
         checks: &["CE1", "CE4", "CE7"],
         patches: &[(
-            "core/src/election/voting.rs",
+            "core/src/coordination/election/voting.rs",
             "peers.ended_boot(owner.id) == Some(owner.boot)",
             "peers.ended_boot(owner.id).is_some()",
         )],
@@ -96,7 +104,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-declaration-frees-any-lock-of-its-member",
         checks: &["E28"],
         patches: &[(
-            "core/src/locks/table.rs",
+            "core/src/coordination/locks/table.rs",
             "(queued.requester.id, queued.requester.boot) == (id, boot)",
             "queued.requester.id == id",
         )],
@@ -108,7 +116,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "an-ended-process-has-no-time-to-stop",
         checks: &["CE7"],
         patches: &[(
-            "core/src/locks/leader.rs",
+            "core/src/coordination/locks/leader.rs",
             "on_left(id, boot, cx.now + cx.config.election.grant())",
             "on_left(id, boot, cx.now)",
         )],

@@ -2,9 +2,9 @@
 
 use super::{By, Mutant};
 
-const CIPHER: &str = "core/src/api/keyring/cipher.rs";
-const SEAL: &str = "core/src/link/seal.rs";
-const SUBSYSTEMS: &str = "core/src/subsystems/sealed.rs";
+const CIPHER: &str = "core/src/base/api/keyring/cipher.rs";
+const SEAL: &str = "core/src/base/link/seal.rs";
+const SUBSYSTEMS: &str = "core/src/node/subsystems/sealed.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -37,7 +37,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-datagram-may-come-again-for-ten-seconds",
         checks: &["CF5"],
         patches: &[(
-            "core/src/link/seal/replay.rs",
+            "core/src/base/link/seal/replay.rs",
             "|| sequence > oldest && self.tags.iter().all(|tags| tags.get(&tag).is_none())",
             "|| sequence > oldest",
         )],
@@ -59,7 +59,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 "{ let _ = (now, notice); None }",
             ),
             (
-                "core/src/membership/lifecycle/join_targets.rs",
+                "core/src/membership/swim/lifecycle/join_targets.rs",
                 "tries: tries @ TRIES_MIN.., .. } => Some(Notice::SeedSilent { addr, tries })",
                 "tries: TRIES_MIN.., .. } => { let _ = addr; None }",
             ),

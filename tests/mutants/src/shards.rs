@@ -2,14 +2,14 @@
 
 use super::{By, Mutant};
 
-const REVIEW: &str = "core/src/shards/review.rs";
+const REVIEW: &str = "core/src/coordination/shards/review.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-shard-token-outlives-its-lock",
         checks: &["CH1"],
         patches: &[(
-            "core/src/shards/read.rs",
+            "core/src/coordination/shards/read.rs",
             "Shard::Owned { .. } | Shard::Releasing { .. } => self.locks.token(&self.lock(shard), now),",
             "Shard::Owned { token } | Shard::Releasing { token, .. } => Some(token),",
         )],
@@ -18,7 +18,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-lost-shard-has-no-time-to-stop",
         checks: &["CH3"],
-        patches: &[("core/src/shards/set.rs", "stop_grace(self.longest_ttl)", "Duration::ZERO")],
+        patches: &[("core/src/coordination/shards/set.rs", "stop_grace(self.longest_ttl)", "Duration::ZERO")],
         by: By::Scenario("shards::owner_that_reconnects_just_after_losing_its_shards_has_time_to_stop"),
     },
     Mutant {
@@ -35,7 +35,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "the-assignment-ignores-the-present-owners",
         checks: &["CH5"],
         patches: &[(
-            "core/src/shards/census.rs",
+            "core/src/coordination/shards/census.rs",
             "assignment::targets(rules, &set.name, &members, &owners)",
             "assignment::targets(rules, &set.name, &members, &vec![None; owners.len()])",
         )],
@@ -45,7 +45,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-shard-token-omits-the-lease",
         checks: &["CH2"],
         patches: &[(
-            "core/src/shards/set.rs",
+            "core/src/coordination/shards/set.rs",
             "ShardChange::Gained { token }",
             "ShardChange::Gained { token: token % crate::base::limits::LOCK_TOKENS }",
         )],
@@ -55,7 +55,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-duplicate-piece-is-accepted",
         checks: &["CH6"],
         patches: &[(
-            "core/src/requests/channel/inbound.rs",
+            "core/src/coordination/requests/channel/inbound.rs",
             "        if self.accepted.contains(piece.number) {\n",
             "        if self.accepted.contains(piece.number) {\n            if piece.count == 1 {\n                let deadline = now + Duration::from_millis(piece.millis_left.into());\n                return Some(Delivery { bytes: Cow::Borrowed(piece.bytes), deadline });\n            }\n",
         )],
@@ -65,9 +65,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-shard-that-must-move-takes-requests",
         checks: &["CH7"],
         patches: &[(
-            "core/src/requests/routes.rs",
-            "?.token(destination.shard, now)",
-            "?.final_token(destination.shard, now)",
+            "core/src/coordination/requests/routes.rs",
+            "?.token(*shard, now)",
+            "?.final_token(*shard, now)",
         )],
         by: By::MixedSweep,
     },
@@ -75,7 +75,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-request-that-times-out-counts-as-unhandled",
         checks: &["CH8"],
         patches: &[(
-            "core/src/requests/sender.rs",
+            "core/src/coordination/requests/sender.rs",
             "then_some(RequestFailure::Unknown)",
             "then_some(RequestFailure::Unavailable)",
         )],
@@ -85,7 +85,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-silent-owner-is-never-polled",
         checks: &["CH9"],
         patches: &[(
-            "core/src/requests/channel/connection.rs",
+            "core/src/coordination/requests/channel/connection.rs",
             "(!self.backlog.is_empty() && due < Time::MAX)",
             "(!self.backlog.is_empty() && due < Time::MAX && self.timeouts == 0)",
         )],

@@ -2,10 +2,10 @@
 
 use super::{By, Mutant};
 
-const FRONTIERS: &str = "core/src/store/frontiers.rs";
-const PULLS: &str = "core/src/store/pulls.rs";
-const RELAY: &str = "core/src/broadcast/relay.rs";
-const REPLICA: &str = "core/src/store/replica.rs";
+const FRONTIERS: &str = "core/src/data/store/frontiers.rs";
+const PULLS: &str = "core/src/data/store/pulls.rs";
+const RELAY: &str = "core/src/data/broadcast/relay.rs";
+const REPLICA: &str = "core/src/data/store/replica.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {

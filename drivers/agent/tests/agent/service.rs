@@ -66,7 +66,7 @@ fn log_level_filters_less_severe_lines() {
         health.expect("the process runs").status.success().then_some(())
     });
     drop(a);
-    let next = lines.wait("the next line", |_| true);
+    let next = lines.wait("the next line", |line| line["event"] != "health");
     assert_eq!((&next["event"], &next["level"]), (&"down".into(), &"warn".into()), "{next}");
 }
 

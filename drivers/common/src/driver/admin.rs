@@ -10,8 +10,8 @@ use bruit_core::requests::RequestId;
 use bruit_core::{Command, Event, Notice, Outbox};
 
 use super::Driver;
-use crate::notices::DriverNotice;
-use crate::oneshot::{Call, ResultSender};
+use crate::base::oneshot::{Call, ResultSender};
+use crate::subscriptions::notices::DriverNotice;
 
 type Caller = ResultSender<AdminResponse, AdminError>;
 

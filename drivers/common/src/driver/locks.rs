@@ -11,7 +11,7 @@ use bruit_core::locks::{LockState, stop_grace};
 use bruit_core::{Command, Event, Outbox, Phase, Rejected, Time};
 
 use super::Driver;
-use crate::waiters::Topic;
+use crate::base::waiters::Topic;
 
 /// The time that the node gives the ordinary leave at the end of a permanent one.
 const FINAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -4,9 +4,9 @@ use bruit_core::Readiness;
 use bruit_core::quorum::Reason;
 
 use super::Driver;
-use crate::health::{self, HealthWarning, RecentWarnings, WarningChanges};
-use crate::metrics::{EventCounters, Metric, Metrics};
-use crate::stop::StopReason;
+use crate::monitoring::health::{self, HealthWarning, RecentWarnings, WarningChanges};
+use crate::monitoring::metrics::{EventCounters, Metric, Metrics};
+use crate::monitoring::stop::StopReason;
 
 /// The gauges that are 0 on a stopped member. The node keeps its last state, and the alerts take the maximum over
 /// the cluster, so one stopped process would silence them.

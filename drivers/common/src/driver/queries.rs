@@ -4,8 +4,8 @@
 use bruit_core::{Answer, Command, Event, Field, MessageId, Notice, Outbox, Rejected};
 
 use super::Driver;
-use crate::notices::{DriverNotice, NoticeSender, notices};
-use crate::responses::Responses;
+use crate::subscriptions::notices::{DriverNotice, NoticeSender, notices};
+use crate::subscriptions::responses::Responses;
 
 /// The open queries that have readers, oldest first.
 #[derive(Debug, Default)]

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bruit_core::{Action, Event, Node, Time};
 
-use crate::journal::{Journal, JournalError, PendingJournal};
-use crate::trouble::Trouble;
+use crate::base::trouble::Trouble;
+use crate::disk::journal::{Journal, JournalError, PendingJournal};
 
 /// The delay before recording is retried after a write error. The first event after the delay triggers the
 /// retry, so no timer is needed.
@@ -102,7 +102,7 @@ mod tests {
     use bruit_core::{Boot, Config, NodeId, Outbox};
 
     use super::*;
-    use crate::journal::{Item, JournalSettings, replay_or_list};
+    use crate::disk::journal::{Item, JournalSettings, replay_or_list};
 
     /// A node with its journal.
     struct RecordedNode {

@@ -15,10 +15,10 @@ use bruit_core::registers::{
 use bruit_core::{Command, Event, Field, Notice, Outbox, Rejected, Time};
 
 use super::Driver;
-use crate::notices::DriverNotice;
-use crate::oneshot::ResultSender;
-use crate::register_call::{RegisterCall, RegisterError};
-use crate::simulator::Simulator;
+use crate::base::oneshot::ResultSender;
+use crate::error::register::{RegisterCall, RegisterError};
+use crate::platform::simulator::Simulator;
+use crate::subscriptions::notices::DriverNotice;
 
 /// What a request may change, which decides how its failure is handled.
 #[derive(Debug)]

@@ -9,9 +9,9 @@ use bruit_core::requests::{RequestFailure, RequestId, ShardRequest, TakenRequest
 use bruit_core::{Answer, Command, Event, Notice, Outbox, Rejected};
 
 use super::Driver;
+use crate::base::oneshot::{Call, ResultSender};
+use crate::base::waiters::Topic;
 use crate::error::RequestError;
-use crate::oneshot::{Call, ResultSender};
-use crate::waiters::Topic;
 
 type Caller = ResultSender<Vec<u8>, RequestError>;
 

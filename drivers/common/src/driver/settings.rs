@@ -9,12 +9,12 @@ use bruit_core::{Boot, Config, ExtendedConfig, Layers, Node, NodeId, Slot, Time,
 
 use super::Driver;
 use super::recorder::Recorder;
+use crate::base::trouble::Trouble;
+use crate::disk::journal::{self, JournalError, JournalSettings, PendingJournal};
+use crate::disk::state::{Restored, StateDir, StateError, may_skip_epoch_write, next_epoch};
 use crate::error::StartError;
-use crate::journal::{self, JournalError, JournalSettings, PendingJournal};
-use crate::notices::{NOTICES_MAX, Notices};
-use crate::runtime::{Environment, Runtime};
-use crate::state::{Restored, StateDir, StateError, may_skip_epoch_write, next_epoch};
-use crate::trouble::Trouble;
+use crate::platform::runtime::{Environment, Runtime};
+use crate::subscriptions::notices::{NOTICES_MAX, Notices};
 
 /// Everything that a driver needs to start a node, except a socket.
 #[derive(Clone, Debug)]
@@ -243,7 +243,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::notices::DriverNotice;
+    use crate::subscriptions::notices::DriverNotice;
 
     fn settings() -> Settings {
         Settings::new("one", "127.0.0.1:7000".parse().expect("an address"), Config::local("test"))

@@ -6,7 +6,7 @@ use bruit_core::quorum::Voters;
 use bruit_core::{Command, Discovery, Event, Keyring, Outbox};
 
 use super::Driver;
-use crate::trouble::Trouble;
+use crate::base::trouble::Trouble;
 
 /// The state of the initial DNS lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

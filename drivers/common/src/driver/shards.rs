@@ -85,6 +85,11 @@ impl Driver {
         self.shard_users.sets.get(name).is_some_and(|set| set.handle.is_none())
     }
 
+    /// Returns whether a handle other than this one has the set open.
+    pub(super) fn is_reopened(&self, name: &str, handle: u64) -> bool {
+        self.shard_users.sets.get(name).and_then(|set| set.handle).is_some_and(|current| current != handle)
+    }
+
     /// Returns a set unless it is closed or the node has stopped.
     pub(crate) fn running_shards(&self, name: &str) -> Option<shards::View<'_>> {
         let set = self.node.shards(name);

@@ -24,8 +24,8 @@ const CHECKS_PER_LEASE: u32 = 4;
 /// The work that one supervisor runs.
 #[derive(Clone, Debug)]
 pub(crate) enum Supervised {
-    /// The tasks of the shard set with this name.
-    Shards(String),
+    /// The tasks of the shard set with this name, while this handle has it open.
+    Shards { set: String, handle: u64 },
     /// The task of the singleton with this name.
     Singleton(String),
 }
@@ -119,7 +119,7 @@ impl Driver {
 
         let others = self.supervisors.all.iter().filter_map(|supervisor| match &supervisor.work {
             Supervised::Singleton(name) => Some(name.as_str()),
-            Supervised::Shards(_) => None,
+            Supervised::Shards { .. } => None,
         });
         let len = others.chain([name]).collect::<BTreeSet<_>>().len();
         if len > LOCKS_MAX {
@@ -168,8 +168,10 @@ impl Driver {
 
         for change in changed {
             match change {
-                (Supervised::Shards(set), true) => self.suspend_shards(&set, out),
-                (Supervised::Shards(set), false) => self.resume_shards(&set, out),
+                // Another runtime may have opened the set again.
+                (Supervised::Shards { set, handle }, _) if self.is_reopened(&set, handle) => {}
+                (Supervised::Shards { set, .. }, true) => self.suspend_shards(&set, out),
+                (Supervised::Shards { set, .. }, false) => self.resume_shards(&set, out),
                 (Supervised::Singleton(name), true) => self.abandon_singleton(&name, out),
                 // The singleton requests its lock again by itself.
                 (Supervised::Singleton(_), false) => {}

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bruit_core::{Command, Event, Outbox, Time};
 
 use super::Driver;
-use crate::trouble::Trouble;
+use crate::base::trouble::Trouble;
 
 /// The node's wall clock is corrected only if it differs from the host's by more than this. Otherwise,
 /// corrections for slewing and jitter would fill the journal.
@@ -85,8 +85,8 @@ mod tests {
 
     use super::super::{Settings, Started};
     use super::*;
-    use crate::notices::DriverNotice;
-    use crate::runtime::{Runtime, Socket, Waiting};
+    use crate::platform::runtime::{Runtime, Socket, Waiting};
+    use crate::subscriptions::notices::DriverNotice;
 
     const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
 

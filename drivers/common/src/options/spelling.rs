@@ -7,10 +7,10 @@ use std::ffi::OsStr;
 use std::path::Path;
 
 use super::{FILE_VARIABLE, TEXT_VARIABLE, split_pairs};
-use crate::flaw::Flaw;
-use crate::seed::split_list;
-use crate::state;
-use crate::text::harmless;
+use crate::base::flaw::Flaw;
+use crate::base::seed::split_list;
+use crate::base::text::harmless;
+use crate::disk::state;
 
 /// What the value of an option is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -81,6 +81,8 @@ names! {
     NameVoters => "name-voters",
     NewCluster => "new-cluster",
     Reboots => "reboots",
+    WithoutCoordination => "without-coordination",
+    MembershipOnly => "membership-only",
     HandOver => "hand-over",
     Downgrades => "downgrades",
     OpenShards => "open-shards",

@@ -45,7 +45,7 @@ fn converge(context: &Context, voter: AgentId, vote: &Value, deadline: Time) {
 }
 
 /// Returns whether `voter` has the voting status `vote` in the agent's roster. If not, asks the agent to
-/// change the roster, which succeeds only on the leader.
+/// change the roster, which it forwards to the leader.
 fn ensure_vote(context: &Context, agent: AgentId, voter: AgentId, vote: &Value) -> bool {
     let mut response =
         control::call(context, agent, &json!({"do": "roster"}), READ_TIMEOUT).unwrap_or_default();

@@ -1,0 +1,639 @@
+//! Leader election, with fencing tokens and automatic failover.
+//!
+//! Choose the algorithm with [`ElectionMode`], and read the result from
+//! [`Node::election`](crate::Node::election). Part E of `bruit::guides::rules` specifies the protocol.
+//!
+//! ```text
+//! records of the live members ─► candidates and current leader (`Candidacy`)
+//!        │
+//!        ├─ bully: the top candidate leads
+//!        └─ lease: the top candidate requests votes ─► `proposer` ◄─ votes ─► `acceptor` of each voter
+//! ```
+//!
+//! The leader publishes its fencing token in its member record, so the result spreads by ordinary gossip.
+
+mod acceptor;
+mod ballot;
+#[cfg(test)]
+mod model;
+mod proposer;
+mod read;
+#[cfg(test)]
+mod recovery_model;
+mod requests;
+mod saved;
+mod schedule;
+mod start;
+mod summary;
+#[cfg(test)]
+mod summary_model;
+mod term;
+#[cfg(test)]
+mod tests;
+#[cfg(test)]
+mod timing_model;
+mod voting;
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::action::Notice;
+use crate::api::boot::{Boot, PLAUSIBLE_EPOCH_END, Phase};
+use crate::api::command::Answer;
+use crate::api::life::Life;
+use crate::api::roster_ref::RosterRef;
+use crate::base::deadlines::{Deadlines, soonest};
+use crate::base::id::{NodeId, Slot, hash64};
+use crate::base::limits::LOCK_TOKENS;
+use crate::base::rng::{Rng, Stream};
+use crate::base::time::{Time, WallClock, nanos};
+use crate::config::{Config, ElectionConfig, ElectionMode};
+use crate::context::{Ctx, Signal};
+use crate::error::{ConfigError, Rejected};
+use crate::quorum::{LocalRoster, QuorumState, RosterVersion};
+use crate::swim::{Attempt, Peers};
+use crate::wire::Candidacy;
+use acceptor::Acceptor;
+use ballot::Ballot;
+use proposer::{OPEN_REQUESTS_MAX, Proposer};
+use requests::OutgoingRequest;
+use saved::SavedState;
+use schedule::Schedule;
+use start::{IdOwnership, PriorState};
+use summary::{Inherited, Promises, SummaryPublisher, SummaryStore};
+use term::Term;
+use voting::IncomingRequest;
+
+pub use crate::status::{Leadership, StartupWait, WaitReason};
+pub use read::View;
+
+/// A received round number may exceed the highest known round by at most this amount (rule A3).
+const ROUND_JUMP_MAX: u64 = 16 * LOCK_TOKENS;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum Timer {
+    /// This node has waited long enough for a leader, and stands for election.
+    Campaign,
+    /// A retransmission or a lease renewal is due.
+    Send,
+    /// This node's lease expires.
+    Expire,
+    /// The start-up grace period has passed, so a missing quorum may be reported.
+    ReportNoQuorum,
+}
+
+/// The inputs of the election. [`Election::follow`] has no work to do while they stay the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Inputs {
+    view: u64,
+    phase: Phase,
+    has_joined: bool,
+    quorum_state: QuorumState,
+    roster: RosterVersion,
+    generation: Life,
+    is_confirmed: bool,
+    is_impaired: bool,
+}
+
+/// The nodes whose majority grants the lease.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Electorate {
+    /// The voters that were not removed.
+    voters: Vec<NodeId>,
+    /// The number of votes that form a majority. Removed voters still count towards the total.
+    majority: usize,
+    /// A hash of the values on which all voters must agree: the voter ids, the roster version, the lease
+    /// duration and the allowed clock drift (rules E2 and E3).
+    digest: u64,
+    roster: Option<RosterRef>,
+}
+
+impl Electorate {
+    fn new(local: &LocalRoster, settings: &ElectionConfig) -> Self {
+        let voters: Vec<NodeId> =
+            local.voters().filter(|(_, seat)| !seat.removed).map(|(id, _)| id).collect();
+        let majority = local.voters().count() / 2 + 1;
+
+        let shared = [
+            local.roster_ref.verified_version().bits().into(),
+            nanos(settings.lease),
+            settings.drift_ppm.into(),
+        ];
+        let numbers = voters.iter().map(|id| id.0).chain(shared);
+        let bytes: Vec<u8> = numbers.flat_map(u64::to_le_bytes).collect();
+        Self { voters, majority, digest: hash64(&bytes), roster: Some(local.roster_ref) }
+    }
+
+    fn has(&self, id: NodeId) -> bool {
+        self.voters.binary_search(&id).is_ok()
+    }
+}
+
+/// The election state of one node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Election {
+    me: NodeId,
+    candidacy: Candidacy,
+    /// In [`Bully`](ElectionMode::Bully) mode, whether this node lacks the quorum that a leader needs. The
+    /// node then withdraws its candidacy, so that other members do not wait for it (rule E10).
+    lacks_quorum: bool,
+    /// Whether a write of the registers is overdue, so that this node stands last (rule I13).
+    pub(crate) is_impaired: bool,
+    /// Whether this node may vote with its roster (rule E33).
+    is_confirmed: bool,
+    /// Whether this node has handed over since it began to give up its vote.
+    has_retired: bool,
+    /// The first ticket of the current roll call, and the time at which the roll call ends (rule E32).
+    roll_call: Option<(u64, Time)>,
+    acceptor: Acceptor,
+    /// Until this time, this voter does not end a lease when it learns that the leader has left. Granting a
+    /// forwarded request of a release before 0.1.3 sets this time, because that leader may have sent the
+    /// request after rejoining with the same boot number (rule E28).
+    ignores_leaves_until: Time,
+    proposer: Proposer,
+    /// The content of this node's requests that are still waiting for a majority.
+    outgoing: Vec<OutgoingRequest>,
+    /// The number of consecutive retries, for the backoff.
+    retries: u32,
+    term: Term,
+    schedule: Schedule,
+    summary_store: SummaryStore,
+    /// The roster version and the generation to which the stored summary of held locks belongs. `inputs` has
+    /// the same values, but cannot be used instead, because it is cleared to force a new evaluation.
+    summary_roster: Option<(RosterVersion, Life)>,
+    prior_state: PriorState,
+    /// Whether this process has neither left nor been copied, so that it can still be a founder (rule E25).
+    is_in_first_run: bool,
+    /// Until this time, the votes of the previous process may make this voter refuse the current leader.
+    resumed_votes_until: Time,
+    /// The end of the abstention of which the application was last notified.
+    reported_abstention: Time,
+    /// Whether this node is about to announce its leave.
+    is_leaving: bool,
+    /// A release of the lease is not sent before this time, because unlocks may be on their way (rule E35).
+    release_due: Time,
+    delayed_release: Option<Box<OutgoingRequest>>,
+    id_ownership: IdOwnership,
+    promises: Promises,
+    /// The summary of held locks that this node inherited when it won the lease. It is kept here until the
+    /// lock table takes it.
+    inherited: Option<Inherited>,
+    publisher: SummaryPublisher,
+    electorate: Electorate,
+    ballot: Ballot,
+    /// The requests that cannot be granted until the promised round is on disk. Only the latest request of
+    /// each candidate is kept.
+    awaiting_disk: Vec<IncomingRequest>,
+    /// The number of writes of `locks.slot`.
+    summary_writes: u64,
+    wall_clock: WallClock,
+    /// The number of candidates that rank above this node.
+    higher_candidates: u32,
+    /// In [`Bully`](ElectionMode::Bully) mode, whether `election.patience` has expired. The view may change
+    /// in the same event, so the decision to lead is deferred to the end of the event.
+    has_bully_wait_expired: bool,
+    /// The leadership that was last reported to the application.
+    reported: Leadership,
+    /// A missing quorum is not reported before this time, because a starting node has not discovered the
+    /// other members yet.
+    reports_no_quorum_from: Time,
+    /// The inputs of the last evaluation. `None` forces a new evaluation.
+    inputs: Option<Inputs>,
+    deadlines: Deadlines<Timer>,
+    rng: Rng,
+}
+
+/// The other candidates in the local view.
+#[derive(Clone, Copy, Debug)]
+struct OtherCandidates {
+    /// The number of candidates that rank above this node. An impaired node adds two for each other
+    /// candidate, which puts it last, and keeps the order if they are impaired too.
+    higher_candidates: u32,
+    /// The highest-ranked candidate.
+    highest: Option<NodeId>,
+    leader: Option<Leader>,
+    /// Whether this node is running and not leaving.
+    is_running: bool,
+}
+
+/// A leader other than this node.
+#[derive(Clone, Copy, Debug)]
+struct Leader {
+    id: NodeId,
+    addr: SocketAddr,
+    candidacy: Candidacy,
+}
+
+impl Election {
+    pub(crate) fn new(boot: &Boot, epoch: u64, config: &Config, now: Time) -> Result<Self, ConfigError> {
+        let mut ballot = Ballot::restore(boot)?;
+        let stored_ballot = ballot.written();
+        let mut rng = Rng::new(boot.seed, Stream::Election);
+        let ticket = rng.next_u64() >> 1;
+        let abstains_until = now + config.election.grant();
+
+        let slot = boot.restored.iter().find(|(slot, _)| *slot == Slot::Locks);
+        let saved = slot.and_then(|(_, bytes)| SavedState::decode(bytes)).filter(|_| config.election.durable);
+        ballot.on_saved(saved.as_ref().map_or(0, |saved| saved.ballot));
+        let prior_state =
+            saved.map_or(PriorState::Unknown, |saved| PriorState::restore(saved, boot, stored_ballot, now));
+
+        Ok(Self {
+            me: boot.id,
+            candidacy: config.election.candidacy(),
+            lacks_quorum: false,
+            is_impaired: false,
+            is_confirmed: true,
+            has_retired: false,
+            roll_call: None,
+            acceptor: Acceptor::new(epoch.max(stored_ballot), abstains_until),
+            proposer: Proposer::new(epoch.max(stored_ballot), ticket),
+            ignores_leaves_until: Time::ZERO,
+            outgoing: Vec::new(),
+            retries: 0,
+            term: Term::default(),
+            schedule: Schedule::default(),
+            summary_store: SummaryStore::new(ticket),
+            prior_state,
+            is_in_first_run: true,
+            resumed_votes_until: Time::ZERO,
+            reported_abstention: Time::ZERO,
+            is_leaving: false,
+            release_due: Time::ZERO,
+            delayed_release: None,
+            summary_roster: None,
+            id_ownership: IdOwnership::New,
+            promises: Promises::default(),
+            inherited: None,
+            publisher: SummaryPublisher::default(),
+            electorate: Electorate::default(),
+            ballot,
+            awaiting_disk: Vec::new(),
+            summary_writes: 0,
+            wall_clock: WallClock::new(boot.epoch, now),
+            higher_candidates: 0,
+            has_bully_wait_expired: false,
+            reported: Leadership::Vacant,
+            reports_no_quorum_from: now + config.election.lease,
+            inputs: None,
+            deadlines: Deadlines::new(),
+            rng,
+        })
+    }
+
+    /// Reseeds the random number generator.
+    pub(crate) fn on_seed(&mut self, seed: [u8; 32]) {
+        self.rng = Rng::new(seed, Stream::Election);
+        // Discard the summary of held locks. A process that resumes from a snapshot may have missed renewals
+        // that the original process granted.
+        self.summary_store = SummaryStore::new(self.rng.next_u64());
+        self.forget_prior_state();
+    }
+
+    pub(crate) fn next_wake(&self) -> Option<Time> {
+        soonest(self.deadlines.next(), self.delays_release().then_some(self.release_due))
+    }
+
+    /// Returns the fencing token if this node is the leader at `now`.
+    pub(crate) fn leads(&self, config: &Config, now: Time) -> Option<u64> {
+        match config.election.mode {
+            ElectionMode::Off => None,
+            ElectionMode::Bully => (self.candidacy.leads != 0).then_some(self.candidacy.leads),
+            ElectionMode::Lease => self.proposer.leads(now),
+        }
+    }
+
+    /// Returns the id and the fencing token of the known leader.
+    pub(crate) fn leader(&self, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<(NodeId, u64)> {
+        let local = self.leads(cx.config, cx.now).map(|token| (self.me, token));
+        local.or_else(|| {
+            self.other_candidates(peers, cx.config).leader.map(|leader| (leader.id, leader.candidacy.leads))
+        })
+    }
+
+    /// Returns the highest round that this node accepts. Without this limit, one member could exhaust the
+    /// round numbers of all others (rule A3).
+    fn max_credible_round(&self) -> u64 {
+        PLAUSIBLE_EPOCH_END.max(self.proposer.highest_round + ROUND_JUMP_MAX)
+    }
+
+    /// Returns the rank of a candidate. The highest-ranked candidate stands first (rules E11 and E27).
+    fn rank(&self, id: NodeId, candidacy: Candidacy) -> (bool, u32, NodeId) {
+        (!self.schedule.is_demoted(id), candidacy.priority, id)
+    }
+
+    /// Finds the other candidates and the leader in the view. With leases, only voters can lead (rule E11).
+    fn other_candidates(&self, peers: Peers<'_>, config: &Config) -> OtherCandidates {
+        let mode = config.election.mode;
+        let local_rank = self.rank(self.me, self.candidacy);
+        let is_running = peers.phase() == Phase::Running;
+        let mut other_candidates =
+            OtherCandidates { higher_candidates: 0, highest: None, leader: None, is_running };
+        let mut best_rank = None;
+        let mut leader_order = None;
+
+        // A node that has left or is dormant would miss a change of leader, so it reports no leader.
+        let is_listening = is_running && !peers.is_dormant();
+        let uses_leases = mode == ElectionMode::Lease;
+        let voters = uses_leases.then(|| self.electorate.voters.iter().filter_map(|id| peers.candidate(*id)));
+        let all = (!uses_leases).then(|| peers.candidates());
+
+        for (id, addr, candidacy) in voters.into_iter().flatten().chain(all.into_iter().flatten()) {
+            let rank = self.rank(id, candidacy);
+            if candidacy.stands {
+                other_candidates.higher_candidates +=
+                    u32::from(rank > local_rank) + 2 * u32::from(self.is_impaired);
+                if best_rank.is_none_or(|best_rank| rank > best_rank) {
+                    best_rank = Some(rank);
+                    other_candidates.highest = Some(id);
+                }
+            }
+
+            // With leases, the newer lease wins. In bully mode, the higher rank wins.
+            let order = if mode == ElectionMode::Bully { (0, rank) } else { (candidacy.leads, rank) };
+            // A lease of another cluster's voters says nothing about the locks of this one (rule E17).
+            let leads = is_listening
+                && (1..=self.max_credible_round()).contains(&candidacy.leads)
+                && !(uses_leases
+                    && self.electorate.roster.is_some_and(|local| peers.roster_ref(id).is_foreign_to(local)));
+            if leads && leader_order.is_none_or(|leader_order| order > leader_order) {
+                leader_order = Some(order);
+                other_candidates.leader = Some(Leader { id, addr, candidacy });
+            }
+        }
+        other_candidates
+    }
+
+    /// Reacts to changes of the local view and the roster. Called at the end of each event.
+    pub(crate) fn follow(
+        &mut self,
+        quorum_state: QuorumState,
+        local: &LocalRoster,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        let inputs = Inputs {
+            view: peers.version(),
+            phase: peers.phase(),
+            has_joined: peers.may_publish().is_ok(),
+            quorum_state,
+            roster: local.roster_ref.verified_version(),
+            generation: local.roster_ref.known_generation(),
+            is_confirmed: local.is_confirmed,
+            is_impaired: self.is_impaired,
+        };
+        if self.inputs.replace(inputs) == Some(inputs) {
+            return;
+        }
+
+        self.is_confirmed = local.is_confirmed;
+        if self.summary_roster != Some((inputs.roster, inputs.generation)) {
+            self.follow_roster(local, peers, cx);
+        }
+        self.end_lease_of_ended_process(peers, cx);
+
+        let other_candidates = self.other_candidates(peers, cx.config);
+        if let Some(leader) = &other_candidates.leader {
+            self.proposer.observe_round(leader.candidacy.leads);
+        }
+        self.higher_candidates = other_candidates.higher_candidates;
+
+        let settings = &cx.config.election;
+        // Only bully mode checks the quorum, because a lease already requires a majority of votes.
+        let lacks_quorum =
+            settings.mode == ElectionMode::Bully && settings.needs_quorum && quorum_state != QuorumState::Up;
+        if core::mem::replace(&mut self.lacks_quorum, lacks_quorum) != lacks_quorum {
+            cx.signals.push(Signal::Candidacy(self.advertised_candidacy()));
+        }
+
+        let may_lead = self.candidacy.stands
+            && inputs.phase == Phase::Running
+            && inputs.has_joined
+            && !peers.is_hidden_by_roster()
+            && !lacks_quorum;
+        match settings.mode {
+            ElectionMode::Off => {}
+            ElectionMode::Bully => self.run_bully_election(may_lead, &other_candidates, cx),
+            ElectionMode::Lease => {
+                let may_lead = may_lead && self.is_confirmed && self.electorate.has(self.me);
+                self.follow_lease(may_lead, &other_candidates, peers, cx);
+            }
+        }
+
+        self.notify_leadership(&other_candidates, quorum_state, cx);
+    }
+
+    /// Switches to the voters of a different roster version or generation (rule E2).
+    fn follow_roster(&mut self, local: &LocalRoster, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let electorate = Electorate::new(local, &cx.config.election);
+        let roster = local.roster_ref.verified_version();
+        let generation = local.roster_ref.known_generation();
+        let before = self.summary_roster.replace((roster, generation));
+
+        // A forced roster change ends this node's lease, because the new voters have no record of it. Step
+        // down before switching voters, because the previous voters ignore a release that names another
+        // roster.
+        let is_forced = before
+            .is_some_and(|before| before.0 != roster && before.1.precedence() < generation.precedence());
+        let ends_lease = is_forced && self.leads(cx.config, cx.now).is_some();
+        if cx.config.election.mode == ElectionMode::Lease && (ends_lease || !electorate.has(self.me)) {
+            self.step_down(peers, cx);
+        }
+
+        // The previous voters may have issued tokens that these voters have never seen (rule E5).
+        if is_forced {
+            self.proposer.observe_round(self.wall_clock.at(cx.now).min(PLAUSIBLE_EPOCH_END - 1));
+        }
+
+        // Renew for a full lease first, because a short lease (`lease_term`) could expire before the voters
+        // have the new roster (rule E26).
+        if cx.extended.election.lease_term.is_some() {
+            self.renew(None, peers, cx);
+        }
+
+        self.send_delayed_release(peers, cx);
+        self.electorate = electorate;
+        self.awaiting_disk.clear();
+        self.proposer.on_new_voters();
+        self.reset_summary(cx);
+        self.renew(None, peers, cx);
+    }
+
+    /// Runs bully mode: this node leads once it has been the highest candidate for long enough (rule E7).
+    ///
+    /// A lower-ranked leader steps down only after this node has published a greater fencing token. The
+    /// cluster therefore always has a leader, and external systems accept the remaining leader's token.
+    fn run_bully_election(&mut self, may_lead: bool, other_candidates: &OtherCandidates, cx: &mut Ctx<'_>) {
+        let rival_token = other_candidates.leader.map_or(0, |leader| leader.candidacy.leads);
+        let is_highest = other_candidates.higher_candidates == 0;
+        let has_bully_wait_expired = core::mem::take(&mut self.has_bully_wait_expired);
+
+        if !may_lead || !is_highest {
+            self.deadlines.cancel(Timer::Campaign);
+            if !may_lead || rival_token > self.candidacy.leads {
+                self.publish(0, cx);
+            }
+        } else if self.candidacy.leads == 0 && !has_bully_wait_expired {
+            self.deadlines.arm_by(Timer::Campaign, cx.now + cx.config.election.patience, cx.now);
+        } else if self.candidacy.leads <= rival_token {
+            self.lead_with_new_token(cx);
+        }
+    }
+
+    /// Starts to lead with a token above all tokens that this node has seen.
+    fn lead_with_new_token(&mut self, cx: &mut Ctx<'_>) {
+        self.proposer.observe_round(self.proposer.highest_round + 1);
+        self.publish(self.proposer.highest_round, cx);
+    }
+
+    /// Notifies the application if the leadership has changed.
+    fn notify_leadership(
+        &mut self,
+        other_candidates: &OtherCandidates,
+        quorum_state: QuorumState,
+        cx: &mut Ctx<'_>,
+    ) {
+        let leadership = self.leadership(other_candidates, quorum_state, cx.config, cx.now);
+        if cx.now < self.reports_no_quorum_from
+            && (self.reported, leadership) == (Leadership::Vacant, Leadership::NoQuorum)
+        {
+            return self.deadlines.arm_by(Timer::ReportNoQuorum, self.reports_no_quorum_from, cx.now);
+        }
+
+        if core::mem::replace(&mut self.reported, leadership) != leadership {
+            cx.out.notify(Notice::Leadership(leadership));
+        }
+    }
+
+    /// Returns the candidacy that the local record advertises.
+    const fn advertised_candidacy(&self) -> Candidacy {
+        Candidacy { stands: self.candidacy.stands && !self.lacks_quorum, ..self.candidacy }
+    }
+
+    /// Publishes a token in the local record, or 0 if this node is not the leader.
+    fn publish(&mut self, leads: u64, cx: &mut Ctx<'_>) {
+        if core::mem::replace(&mut self.candidacy.leads, leads) != leads {
+            cx.signals.push(Signal::Candidacy(self.advertised_candidacy()));
+            self.inputs = None;
+        }
+    }
+
+    /// Stops leading and campaigning. A valid lease is handed over to the highest candidate (rule E16).
+    pub(crate) fn step_down(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let successor = self.other_candidates(peers, cx.config).highest.unwrap_or(NodeId::NOBODY);
+        self.step_down_for(successor, peers, cx);
+    }
+
+    fn step_down_for(&mut self, successor: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.release_expired(peers, cx);
+        self.deadlines.clear();
+        self.schedule.on_stepped_down(self.me);
+        self.release(successor, Attempt::First, peers, cx);
+    }
+
+    /// Passes the lease to `successor`, and gives the other voters half a lease before this node stands
+    /// again.
+    pub(crate) fn hand_over(&mut self, successor: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.step_down_for(successor, peers, cx);
+        self.defer_until(cx.now + cx.config.election.lease / 2, peers, cx);
+    }
+
+    /// Returns the successor of a leader that gives up its vote. If that leader removed its own vote, the
+    /// voters would drop their lock summaries just before the election (rule E18).
+    ///
+    /// It tries only once, because the successor may be unable to win.
+    pub(crate) fn successor_for_retirement(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<NodeId> {
+        let is_retiring = peers.gives_up_vote(self.me);
+        self.has_retired &= is_retiring;
+        if !is_retiring || self.has_retired || self.proposer.leads(cx.now).is_none() {
+            return None;
+        }
+
+        // The election needs this node's vote unless the others are a majority, and that vote needs its disk.
+        let others = self.electorate.voters.iter().filter(|id| peers.receiver(**id).is_some()).count();
+        if self.is_impaired && others < self.electorate.majority {
+            return None;
+        }
+
+        let staying = self.electorate.voters.iter().filter(|id| !peers.gives_up_vote(**id));
+        let candidates =
+            staying.filter_map(|id| peers.candidate(*id)).filter(|(_, _, candidacy)| candidacy.stands);
+        let (successor, ..) = candidates.max_by_key(|(id, _, candidacy)| self.rank(*id, *candidacy))?;
+        self.has_retired = true;
+        Some(successor)
+    }
+
+    /// Gives up the lease, because a fencing token is in use that this leader has not issued (rule E34).
+    pub(crate) fn on_token_used(&mut self, token: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let Some(lease) = self.proposer.leads(cx.now) else { return };
+        if !(lease..=self.max_credible_round()).contains(&token) {
+            return;
+        }
+
+        // Only this node knows the token, so it succeeds itself. Even if that attempt fails, the voters have
+        // seen its round.
+        self.proposer.observe_round(token);
+        self.step_down_for(self.me, peers, cx);
+        self.stand(Some(lease), peers, cx);
+    }
+
+    /// Changes this node's priority, or whether it is a candidate.
+    pub(crate) fn set_candidacy(
+        &mut self,
+        change: impl FnOnce(&mut Candidacy),
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
+        if matches!(peers.phase(), Phase::Ended) {
+            return Err(Rejected::Stopped);
+        }
+        if cx.config.election.mode == ElectionMode::Off {
+            // With elections off this node never leads, so as a candidate it would block all lower-ranked
+            // candidates.
+            return Err(Rejected::NoElection);
+        }
+
+        let before = self.candidacy;
+        change(&mut self.candidacy);
+        if !self.candidacy.stands {
+            self.step_down(peers, cx);
+        }
+
+        if self.candidacy != before {
+            cx.signals.push(Signal::Candidacy(self.advertised_candidacy()));
+            self.inputs = None;
+        }
+        Ok(Answer::Done)
+    }
+
+    pub(crate) fn on_tick(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        // Release an expired lease first: after a pause, the retry timer can fire before the expiry timer.
+        self.release_expired(peers, cx);
+        if self.release_due <= cx.now {
+            self.send_delayed_release(peers, cx);
+        }
+
+        while let Some(timer) = self.deadlines.pop_due(cx.now) {
+            match timer {
+                Timer::Campaign if cx.config.election.mode == ElectionMode::Bully => {
+                    self.has_bully_wait_expired = true;
+                    self.inputs = None;
+                }
+                Timer::Campaign => self.on_campaign_due(peers, cx),
+                Timer::ReportNoQuorum => self.inputs = None,
+                Timer::Send => self.on_send_due(peers, cx),
+                Timer::Expire => {}
+            }
+        }
+    }
+
+    pub(crate) fn check(&self) {
+        assert!(self.electorate.voters.is_sorted(), "voters are searched by their ids");
+        assert!(self.outgoing.len() <= OPEN_REQUESTS_MAX, "open requests are bounded");
+        assert!(self.awaiting_disk.len() <= self.electorate.voters.len(), "at most one request per voter");
+        assert!(self.candidacy.leads == 0 || self.candidacy.stands, "only a candidate can lead");
+    }
+}

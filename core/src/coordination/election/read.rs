@@ -1,0 +1,97 @@
+//! The read-only view of the election.
+
+use core::time::Duration;
+
+use super::{Election, Leadership, OtherCandidates};
+use crate::base::time::Time;
+use crate::config::{Config, ElectionMode};
+use crate::quorum::QuorumState;
+use crate::swim::Membership;
+
+/// A read-only view of the election, returned by [`Node::election`](crate::Node::election).
+#[derive(Clone, Copy, Debug)]
+pub struct View<'a> {
+    pub(crate) election: &'a Election,
+    pub(crate) membership: &'a Membership,
+    pub(crate) config: &'a Config,
+    pub(crate) quorum_state: QuorumState,
+    pub(crate) now: Time,
+}
+
+impl Election {
+    pub(super) fn leadership(
+        &self,
+        other_candidates: &OtherCandidates,
+        quorum_state: QuorumState,
+        config: &Config,
+        now: Time,
+    ) -> Leadership {
+        let settings = &config.election;
+        let uses_leases = settings.mode == ElectionMode::Lease;
+        if let Some(token) = self.leads(config, now) {
+            return Leadership::Leading { token };
+        }
+
+        let needs_quorum = uses_leases || settings.needs_quorum;
+        match other_candidates.leader {
+            Some(leader) => {
+                Leadership::Following { leader: leader.id, addr: leader.addr, token: leader.candidacy.leads }
+            }
+            // A node that is not running tracks neither the leader nor the votes.
+            None if !other_candidates.is_running => Leadership::Vacant,
+            None if needs_quorum && quorum_state != QuorumState::Up => Leadership::NoQuorum,
+            None if uses_leases && self.electorate.voters.is_empty() => Leadership::NoQuorum,
+            None => Leadership::Vacant,
+        }
+    }
+}
+
+impl View<'_> {
+    /// Returns the leader as of the last event that this node handled. This also works if `election.mode` is
+    /// `Off`.
+    #[must_use]
+    pub fn leadership(self) -> Leadership {
+        let other_candidates = self.election.other_candidates(self.membership.peers(), self.config);
+        self.election.leadership(&other_candidates, self.quorum_state, self.config, self.now)
+    }
+
+    /// Returns the fencing token if this node is the leader at `now`.
+    ///
+    /// Call this before each leader-only operation. With leases, the result is correct even after a pause in
+    /// which the node handled no events (rule E8).
+    #[doc(alias("fencing token", "is_leader"))]
+    #[must_use]
+    pub fn token(self, now: Time) -> Option<u64> {
+        self.election.leads(self.config, now.max(self.now))
+    }
+
+    /// Returns the duration of this leader's latest renewal, which is about the time that a failover would
+    /// take. It lies between `election.lease_term` and `election.lease`. Returns `None` if this node has no
+    /// lease.
+    #[must_use]
+    pub fn lease_term(self) -> Option<Duration> {
+        self.election.proposer.leads(self.now).map(|_| self.election.term.granted)
+    }
+
+    /// Returns whether any member can become the leader. A candidate must be live and must not have resigned.
+    /// With leases, it must also be a voter.
+    #[must_use]
+    pub fn has_candidate(self) -> bool {
+        let uses_leases = self.config.election.mode == ElectionMode::Lease;
+        let stands = self.election.candidacy.stands
+            && (!uses_leases || self.election.electorate.has(self.election.me));
+        stands || self.election.other_candidates(self.membership.peers(), self.config).highest.is_some()
+    }
+
+    /// Returns this node's election priority.
+    #[must_use]
+    pub const fn priority(self) -> u32 {
+        self.election.candidacy.priority
+    }
+
+    /// Returns whether this node stands for election, that is, has not resigned.
+    #[must_use]
+    pub const fn stands(self) -> bool {
+        self.election.candidacy.stands
+    }
+}

@@ -1,0 +1,226 @@
+//! The voter's side of the lease messages: it validates requests, waits for the disk, and responds.
+
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::acceptor::{GrantTimes, Owner, Vote, VoteRequest};
+use super::proposer::Stage;
+use super::{Election, ballot};
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::config::ElectionMode;
+use crate::context::Ctx;
+use crate::reconcile::Peer;
+use crate::swim::{Attempt, Peers};
+use crate::wire::{
+    Capability, Election as ElectionMessage, LeaseAsk, LeaseTrailer, LeaseVote, Message, Step,
+};
+
+/// A request that this voter has received.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct IncomingRequest {
+    /// The sender, or `None` for this node.
+    pub(super) from: Option<Peer>,
+    pub(super) owner: Owner,
+    pub(super) vote_request: VoteRequest,
+    pub(super) is_forwarded: bool,
+}
+
+pub(super) const fn with_trailer(message: ElectionMessage, trailer: Option<LeaseTrailer<'_>>) -> Message<'_> {
+    match trailer {
+        Some(trailer) => Message::WithSummary(message, trailer),
+        None => Message::Election(message),
+    }
+}
+
+impl Election {
+    pub(crate) fn on_message(
+        &mut self,
+        from: Peer,
+        message: &ElectionMessage,
+        trailer: LeaseTrailer<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        let settings = &cx.config.election;
+        if settings.mode != ElectionMode::Lease
+            || !peers.is_running()
+            || !self.electorate.has(self.me)
+            || !self.is_confirmed
+        {
+            return;
+        }
+        self.release_expired(peers, cx);
+
+        match *message {
+            ElectionMessage::LeaseAsk(request) => self.on_request(from, request, trailer, peers, cx),
+            ElectionMessage::LeaseVote(LeaseVote { ticket, granted, promised, wait })
+                if promised <= self.max_credible_round() =>
+            {
+                let wait = Duration::from_millis(wait.into()).min(settings.grant());
+                self.on_vote(from.id, Vote { ticket, granted, promised, wait }, trailer, peers, cx);
+            }
+            ElectionMessage::LeaseVote(_) => {}
+        }
+    }
+
+    fn on_request(
+        &mut self,
+        from: Peer,
+        request: LeaseAsk,
+        trailer: LeaseTrailer<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        let LeaseAsk { step, ticket, round, boot, voters, heir, ended } = request;
+        let is_same_electorate = voters == self.electorate.digest && self.electorate.has(from.id);
+        if !is_same_electorate || round.max(ended) > self.max_credible_round() {
+            return;
+        }
+        self.proposer.observe_round(round);
+
+        let term = (step == Step::Propose && heir.0 != 0).then(|| Duration::from_nanos(heir.0));
+        let incoming = IncomingRequest {
+            from: Some(from),
+            owner: Owner { id: from.id, boot },
+            vote_request: VoteRequest { step, ticket, round, ended, term },
+            is_forwarded: cx.forwarded.is_some(),
+        };
+        let is_current_round = round >= self.acceptor.leases_ended_below_round;
+        let is_granted = self.vote(incoming, trailer, peers, cx);
+
+        if step == Step::Release && is_current_round {
+            self.on_released(from.id, round, heir, peers, cx);
+        } else {
+            self.defer_to(incoming.owner, incoming.vote_request, is_granted, peers, cx);
+        }
+    }
+
+    /// Votes on a request. Returns true if the request is granted, or is only waiting for a disk write.
+    pub(super) fn vote(
+        &mut self,
+        request: IncomingRequest,
+        trailer: LeaseTrailer<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) -> bool {
+        let IncomingRequest { owner, vote_request, .. } = request;
+        let settings = &cx.config.election;
+        let times = GrantTimes { term: settings.grant_for(vote_request.term), whole: settings.grant() };
+        if self.waits_for_disk(request, times, cx) {
+            return true;
+        }
+
+        let vote = self.acceptor.on_request(owner, vote_request, times, cx.now);
+        let is_accepted = vote.is_some_and(|vote| vote.granted) || cx.now < self.acceptor.abstains_until;
+        self.summary_store.on_request(owner, vote_request, is_accepted, trailer, cx.now + times.whole);
+        let Some(mut vote) = vote else { return false };
+
+        if vote_request.step == Step::Propose && vote.granted {
+            self.resumed_votes_until = Time::ZERO;
+            if request.is_forwarded && !peers.supports(owner.id, Capability::NEW_BOOT_AT_REJOIN) {
+                self.ignores_leaves_until = cx.now + times.whole;
+            }
+        }
+        if vote_request.step == Step::PreVote && owner.id != self.me {
+            vote.wait = vote.wait.max(self.schedule.penalty(owner, settings.lease, cx.now));
+            vote.granted &= vote.wait.is_zero();
+        }
+
+        self.respond(request, vote, peers, cx);
+        vote.granted
+    }
+
+    /// Holds a request back if granting it needs a promise that is not on the disk yet (rule E5).
+    fn waits_for_disk(&mut self, request: IncomingRequest, times: GrantTimes, cx: &mut Ctx<'_>) -> bool {
+        let IncomingRequest { owner, vote_request, .. } = request;
+        let settings = &cx.config.election;
+        let is_promise = matches!(vote_request.step, Step::Prepare | Step::Propose);
+        if !settings.durable || !is_promise || self.ballot.covers(vote_request.round) {
+            return false;
+        }
+
+        // A refusal needs no disk write. A refused Propose starts a write anyway, so that a later renewal
+        // need not wait for the disk.
+        let would_grant = self
+            .acceptor
+            .clone()
+            .on_request(owner, vote_request, times, cx.now)
+            .is_some_and(|vote| vote.granted);
+        if would_grant || vote_request.step == Step::Propose {
+            // A sole voter reserves no extra rounds on disk, because it has no rivals and can restart without
+            // abstaining (rule E25).
+            let margin = if self.is_sole_voter() { 0 } else { ballot::margin(settings.lease) };
+            self.ballot.cover(vote_request.round, margin, cx);
+        }
+
+        if would_grant {
+            self.awaiting_disk.retain(|earlier| earlier.owner.id != owner.id);
+            self.awaiting_disk.push(request);
+        }
+        would_grant
+    }
+
+    fn respond(&mut self, request: IncomingRequest, vote: Vote, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let trailer = self.summary_store.trailer(request.vote_request.step, vote.granted, cx.now);
+        let Some(from) = request.from else {
+            let LeaseTrailer { cookie, summary } = trailer.unwrap_or_default();
+            let summary = &summary.to_vec();
+            return self.on_vote(self.me, vote, LeaseTrailer { cookie, summary }, peers, cx);
+        };
+
+        // Round the wait up, because zero would tell the candidate that it has lost to a higher round.
+        let Vote { ticket, granted, promised, wait } = vote;
+        let wait = u32::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX);
+        let message =
+            with_trailer(ElectionMessage::LeaseVote(LeaseVote { ticket, granted, promised, wait }), trailer);
+        peers.send(from, &message, Attempt::retry_if(request.is_forwarded), &mut self.rng, cx);
+    }
+
+    /// Handles a completed ballot write, and votes on the requests that were waiting for it. Their lock
+    /// summaries are not used.
+    pub(crate) fn on_stored(&mut self, serial: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.ballot.on_stored(serial);
+
+        // The highest round goes first, so that only one candidate continues.
+        let mut awaiting_disk = core::mem::take(&mut self.awaiting_disk);
+        awaiting_disk.sort_unstable_by_key(|request| {
+            core::cmp::Reverse((request.vote_request.round, request.owner.id))
+        });
+        for request in awaiting_disk {
+            let is_abandoned = request.from.is_none() && self.proposer.stage == Stage::Idle;
+            if peers.is_running() && !is_abandoned {
+                let is_granted = self.vote(request, LeaseTrailer::default(), peers, cx);
+                if is_granted && request.from.is_some() && self.ballot.covers(request.vote_request.round) {
+                    self.defer_after_write(request.owner, request.vote_request, peers, cx);
+                }
+            }
+        }
+    }
+
+    /// Ends the lease of a process that its successor has declared ended (rule E28). Unless that process has
+    /// handed over, its member still ranks last.
+    pub(super) fn end_lease_of_ended_process(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+        if let Some(owner) = self.acceptor.grant.map(|grant| grant.owner)
+            && peers.ended_boot(owner.id) == Some(owner.boot)
+            && self.acceptor.on_left(owner, cx.now)
+        {
+            self.resumed_votes_until = Time::ZERO;
+            self.defer_until(cx.now, peers, cx);
+        }
+    }
+
+    /// Ends the lease of a leader that has left. The leader's own Release is not enough, because this voter
+    /// ignores a Release that arrives after the leave (rules E16 and E28).
+    pub(crate) fn on_member_left(&mut self, id: NodeId, peers: Peers<'_>, cx: &Ctx<'_>) {
+        let Some(boot) = peers.boot_of_left_member(id) else { return };
+        if cx.now >= self.ignores_leaves_until && self.acceptor.on_left(Owner { id, boot }, cx.now) {
+            self.schedule.on_handover(id);
+            self.defer_until(cx.now, peers, cx);
+        } else if self.proposer.stage == Stage::PreVote && self.electorate.has(id) {
+            // A voter without a link to the leader has no grant to end, but the others no longer refuse it.
+            self.deadlines.arm_by(super::Timer::Send, cx.now, cx.now);
+        }
+    }
+}

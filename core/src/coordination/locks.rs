@@ -1,0 +1,609 @@
+//! Distributed locks with fencing tokens. At most one member holds a named lock at a time.
+//!
+//! Request a lock with [`Command::Lock`](crate::Command::Lock), and check it with
+//! [`Node::locks`](crate::Node::locks). Locks require an elected leader that holds a
+//! [lease](crate::ElectionMode::Lease). That leader grants locks from an in-memory table (rules E19 to E24).
+//!
+//! ```text
+//! Command::Lock ─► request ─► leader's lock table ─► response ─► Held ── a sixth of the TTL ─► renewal ..
+//!                                                                 └─ no response for the TTL ─► Lost
+//! ```
+//!
+//! The holder measures a lock's validity period from when it sent the request. The leader reserves the lock
+//! for longer than that period. The holder therefore knows that it has lost a lock before the leader grants
+//! the lock again.
+//!
+//! # Source layout
+//!
+//! Files: `client` (one request), `leader` (requests at the leader), `table` (its queues), `counters` (its
+//! summary for the voters), `pacing` (when requests are sent), `leave` (locks during a leave), `read` (public
+//! views).
+
+mod client;
+mod counters;
+mod leader;
+mod leave;
+#[cfg(test)]
+mod model;
+mod pacing;
+mod read;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::action::Notice;
+use crate::api::boot::Boot;
+use crate::api::command::Answer;
+use crate::base::deadlines::{Deadlines, soonest};
+use crate::base::id::NodeId;
+use crate::base::limits::{KEY_BYTES_MAX, LOCKS_MAX};
+use crate::base::rng::{Rng, Stream};
+use crate::base::time::Time;
+use crate::config::Config;
+use crate::context::Ctx;
+use crate::error::{Field, Rejected};
+use crate::reconcile::Peer;
+use crate::swim::{Attempt, Peers};
+use crate::wire::{self, Lock, LockEntries, LockEntry, LockOp, LockTerms, Put as _};
+use client::{LockRequest, ResponseOutcome, Urgency};
+use table::{LockTable, Requester};
+
+pub use crate::status::{LockLine, LockState};
+pub use read::View;
+
+/// Returns the grace period of a lock with this time to live (TTL): a third of the TTL.
+///
+/// A holder that has lost the lock must stop its work within this period. Afterwards, the leader may grant
+/// the lock to another member.
+#[must_use]
+pub fn stop_grace(ttl: Duration) -> Duration {
+    ttl / 3
+}
+
+/// The size of a lock message without its entries, including the envelope if it is forwarded.
+const OVERHEAD_BYTES: usize = 32 + wire::FORWARDED_BYTES;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum Timer {
+    /// A request may be due.
+    Send,
+    /// One of this node's locks may have expired.
+    Expire,
+    /// Entries in this leader's table may have expired.
+    Sweep,
+    /// A datagram counts as lost, so the next queued requests may be sent.
+    WritePacer,
+}
+
+/// A pending request for a page of the leader's lock list.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct ListRequest {
+    sent: u64,
+    from: String,
+    skip: u32,
+}
+
+/// This node's lock requests, and its lock table while it is the leader.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Locks {
+    me: NodeId,
+    requests: BTreeMap<String, LockRequest>,
+    changes: ShardLockChanges,
+    last_request_at: Time,
+    table: LockTable,
+    /// Until this time, a holder that this leader has just confirmed may follow up with an unlock.
+    expects_unlocks_until: Time,
+    /// Whether the table outlives a graceful end of its lease until then, to apply those unlocks (rule E35).
+    is_closing: bool,
+    /// When this leader reports the inherited locks that are still unclaimed.
+    reports_wait_at: Time,
+    supports_ttls: bool,
+    /// The known leader and the token of its lease.
+    leader: Option<(NodeId, u64)>,
+    /// The time by which all locks of earlier leaders have expired.
+    inherited_locks_expire_at: Time,
+    /// The send time of the oldest request that the current leader has not answered. A response clears this
+    /// time only if it arrives directly, and not through another member.
+    unanswered_since: Option<Time>,
+    /// The members whose requests reached this leader through another member, and whose responses must
+    /// therefore be forwarded too. These responses are delayed until the voters acknowledge the summary of
+    /// held locks.
+    forwarded: BTreeSet<NodeId>,
+    /// The number of searches for a forwarder, and the time of the last one.
+    searches: u8,
+    last_search_at: Time,
+    last_response_at: Time,
+    /// Responses to requests from before this time are ignored, because they went to another cluster.
+    valid_from: Time,
+    pacer: pacing::Pacer,
+    list_request: Option<ListRequest>,
+    is_leaving: bool,
+    deadlines: Deadlines<Timer>,
+    rng: Rng,
+}
+
+/// State changes of shard locks that the shard sets have not processed yet.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct ShardLockChanges(Vec<(String, LockState)>);
+
+impl ShardLockChanges {
+    /// Reports the new state of a lock to the application, or to its shard set.
+    fn report(&mut self, name: &str, request: &LockRequest, state: LockState, cx: &mut Ctx<'_>) {
+        if request.is_internal {
+            self.0.push((name.into(), state));
+        } else {
+            cx.out.notify(Notice::Lock { name: String::from(name).into(), state });
+        }
+    }
+}
+
+impl Locks {
+    pub(crate) fn new(boot: &Boot) -> Self {
+        Self {
+            me: boot.id,
+            requests: BTreeMap::new(),
+            changes: ShardLockChanges::default(),
+            last_request_at: Time::ZERO,
+            table: LockTable::default(),
+            expects_unlocks_until: Time::ZERO,
+            is_closing: false,
+            reports_wait_at: Time::MAX,
+            supports_ttls: true,
+            leader: None,
+            inherited_locks_expire_at: Time::ZERO,
+            unanswered_since: None,
+            forwarded: BTreeSet::new(),
+            searches: 0,
+            last_search_at: Time::ZERO,
+            last_response_at: Time::ZERO,
+            valid_from: Time::ZERO,
+            pacer: pacing::Pacer::default(),
+            list_request: None,
+            is_leaving: false,
+            deadlines: Deadlines::new(),
+            rng: Rng::new(boot.seed, Stream::Locks),
+        }
+    }
+
+    /// Replaces the limits with tiny ones, for simulations.
+    pub(crate) const fn shrink_limits(&mut self) {
+        self.table.limits = table::Limits::TINY;
+    }
+
+    /// Reserves all locks for the default TTL, like an earlier release.
+    pub(crate) const fn ignore_ttls(&mut self) {
+        self.supports_ttls = false;
+    }
+
+    /// Reseeds the random number generator.
+    pub(crate) fn on_seed(&mut self, seed: [u8; 32]) {
+        self.rng = Rng::new(seed, Stream::Locks);
+    }
+
+    pub(crate) fn next_wake(&self) -> Option<Time> {
+        self.deadlines.next()
+    }
+
+    /// Drops this node's expired locks, and drops the lock table unless it belongs to `lease`. The timers
+    /// alone are not enough, because after a pause another event may be handled before them.
+    pub(crate) fn expire(&mut self, lease: Option<u64>, cx: &mut Ctx<'_>) {
+        if self.table.lease != 0 && Some(self.table.lease) != lease && !self.finishes_unlocks(cx.now) {
+            self.table.end();
+        }
+        if self.deadlines.at(Timer::Expire).is_some_and(|at| at <= cx.now) {
+            self.expire_requests(cx);
+        }
+    }
+
+    /// Requests a lock. By requesting a lock that it already holds, the application declares that it has
+    /// finished its work under that lock.
+    pub(crate) fn lock(
+        &mut self,
+        name: &str,
+        LockTerms { ttl, is_standby }: LockTerms,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
+        if name.is_empty() || name.len() > KEY_BYTES_MAX {
+            return Err(Rejected::Oversized { what: Field::Name, len: name.len(), max: KEY_BYTES_MAX });
+        }
+        Self::validate_ttl(ttl, cx.config)?;
+
+        let max = self.table.limits.names;
+        if self.requests.len() >= max && !self.requests.contains_key(name) {
+            let len = self.requests.values().filter(|request| !request.is_internal).count() + 1;
+            if len > max {
+                return Err(Rejected::TooMany { what: Field::Locks, len, max });
+            }
+        }
+
+        self.enqueue(name, ttl, cx.now).is_standby = is_standby;
+        self.send_paced(&[name], peers, cx);
+        Ok(Answer::Done)
+    }
+
+    pub(crate) fn validate_ttl(ttl: Duration, config: &Config) -> Result<(), Rejected> {
+        let (min, max) = config.lock_ttl_range().into_inner();
+        if (min..=max).contains(&ttl) { Ok(()) } else { Err(Rejected::LockTtl { ttl, min, max }) }
+    }
+
+    fn enqueue(&mut self, name: &str, ttl: Duration, now: Time) -> &mut LockRequest {
+        let mut request = LockRequest::new(&mut self.last_request_at, ttl, now);
+        request.released = self.requests.get(name).and_then(|former| former.lock_to_confirm(now));
+        let slot = self.requests.entry(name.into()).or_insert(request);
+        request.is_queued = slot.is_queued;
+        *slot = request;
+        slot
+    }
+
+    /// Requests the locks of shards. They do not count against the limit for the application's locks.
+    pub(crate) fn lock_internal(
+        &mut self,
+        names: &[String],
+        ttl: Duration,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        for name in names {
+            self.enqueue(name, ttl, cx.now).is_internal = true;
+        }
+        self.send_paced(names, peers, cx);
+    }
+
+    pub(crate) fn take_internal_changes(&mut self) -> Vec<(String, LockState)> {
+        core::mem::take(&mut self.changes.0)
+    }
+
+    /// Returns the locks that the application holds, waits for, or has not stopped using.
+    pub(crate) fn requested(&self) -> impl Iterator<Item = &str> {
+        self.requests
+            .iter()
+            .filter(|(_, request)| !request.is_internal && request.state.is_some())
+            .map(|(name, _)| name.as_str())
+    }
+
+    pub(crate) const fn knows_leader(&self) -> bool {
+        self.leader.is_some()
+    }
+
+    /// Releases locks. Each held lock is first reported to the leader as held, because a new leader can free
+    /// only a lock whose holder it knows (rule E24). A repeated unlock and a leaving node skip this report.
+    pub(crate) fn unlock_all(&mut self, names: &[String], peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let retry_deadline = self.unlock_retry_deadline(cx);
+        let is_leaving = self.is_leaving();
+        let mut is_repeated = false;
+        for name in names {
+            if let Some(request) = self.requests.get_mut(name) {
+                is_repeated |= request.state.is_none();
+                request.released = if request.state.is_some() && !is_leaving {
+                    request.lock_to_confirm(cx.now)
+                } else {
+                    None
+                };
+                request.unlock(retry_deadline);
+            }
+        }
+
+        // A repeated unlock bypasses pacing, because a driver repeats its unlocks just before it stops.
+        if is_repeated { self.send_now(names, peers, cx) } else { self.send_paced(names, peers, cx) }
+    }
+
+    /// Resends all requests if the leader has changed. Called at the end of each event.
+    pub(crate) fn follow_leader(&mut self, leader: Option<(NodeId, u64)>, peers: Peers<'_>, cx: &Ctx<'_>) {
+        if core::mem::replace(&mut self.leader, leader) == leader {
+            return;
+        }
+
+        self.unanswered_since = None;
+        self.reset_pace();
+        let Some((id, _)) = leader else { return };
+
+        self.inherited_locks_expire_at =
+            cx.now + counters::Reservation::longest(&cx.config.election).duration;
+        for request in self.requests.values_mut() {
+            request.mark_due();
+        }
+
+        if let Some(shortest) = self.requests.values().map(LockRequest::entry_ttl).min() {
+            // Jitter keeps the members from all contacting the new leader at the same time.
+            let spread = Duration::from_millis(5) * u32::try_from(peers.others()).unwrap_or(u32::MAX);
+            let wait = self.rng.jitter(spread.min(shortest / 6));
+            let wait = if id == self.me { Duration::ZERO } else { wait };
+            self.deadlines.arm_by(Timer::Send, cx.now + wait, cx.now);
+        }
+    }
+
+    /// Whether this node has neither lock requests nor a lock table.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.requests.is_empty() && self.table.lease == 0
+    }
+
+    pub(crate) fn on_tick(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        while let Some(timer) = self.deadlines.pop_due(cx.now) {
+            match timer {
+                Timer::Send => self.send_due(peers, cx),
+                Timer::WritePacer => self.send_queued(peers, cx),
+                Timer::Expire => self.expire_requests(cx),
+                Timer::Sweep => self.sweep(peers, cx),
+            }
+        }
+    }
+
+    /// Expires the locks that were not renewed within their TTL. During a leave, also releases the locks
+    /// whose grace period has passed.
+    fn expire_requests(&mut self, cx: &mut Ctx<'_>) {
+        let retry_deadline = self.unlock_retry_deadline(cx);
+        self.requests.retain(|name, request| {
+            if request.released.take_if(|released| released.until <= cx.now).is_some() {
+                request.mark_due();
+                self.deadlines.arm_by(Timer::Send, cx.now, cx.now);
+            }
+
+            match request.state {
+                _ if cx.now < request.until => true,
+                Some(LockState::Lost { .. }) => {
+                    request.unlock(retry_deadline);
+                    self.deadlines.arm_by(Timer::Send, cx.now, cx.now);
+                    true
+                }
+                Some(LockState::Held { token }) => {
+                    self.changes.report(name, request, LockState::Lost { token }, cx);
+                    false
+                }
+                Some(LockState::Waiting { .. }) | None => false,
+            }
+        });
+
+        self.deadlines.arm(
+            Timer::Expire,
+            self.requests.values().map(LockRequest::deadline).fold(Time::MAX, Time::min),
+            cx.now,
+        );
+    }
+
+    /// Sends the requests that are due, batched with those that will be due soon.
+    fn send_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let next = |locks: &Self| {
+            locks.requests.values().map(|request| request.due(Urgency::Now)).fold(Time::MAX, Time::min)
+        };
+        if next(self) <= cx.now {
+            let due = self.requests.iter().filter(|(_, request)| request.due(Urgency::Soon) <= cx.now);
+            let names: Vec<String> = due.map(|(name, _)| name.clone()).collect();
+            self.send_paced(&names, peers, cx);
+        }
+        self.deadlines.arm(Timer::Send, next(self), cx.now);
+    }
+
+    /// Sends the state of these requests to the leader without pacing, in as many datagrams as needed.
+    fn send_now(&mut self, names: &[impl AsRef<str>], peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let mut by_terms = BTreeMap::new();
+        for name in names.iter().map(AsRef::as_ref) {
+            let Some(request) = self.requests.get_mut(name) else { continue };
+            self.deadlines.arm_by(Timer::Expire, request.deadline(), cx.now);
+            request.is_queued = false;
+            if !request.is_stopping() {
+                // A response to a different request does not prove that this request has arrived.
+                self.unanswered_since = soonest(self.unanswered_since, request.unanswered_since());
+                request.last_sent = Some(cx.now);
+
+                // The same timer serves all requests, so one request must not postpone it.
+                self.deadlines.arm_by(Timer::Send, request.due(Urgency::Now), cx.now);
+                by_terms
+                    .entry(LockTerms { ttl: request.entry_ttl(), is_standby: request.is_standby })
+                    .or_insert_with(|| Batches::new(cx.config))
+                    .add(request.entry(name, cx.now));
+            }
+        }
+
+        for (terms, batches) in by_terms {
+            for mut entries in batches.encoded {
+                if terms != LockTerms::ordinary(cx.config.election.lock_ttl()) {
+                    LockEntries::put_terms(terms, &mut entries);
+                }
+                self.send(LockEntries::of(&entries), terms.ttl, peers, cx);
+            }
+        }
+    }
+
+    /// Sends entries that share one TTL to the leader, which may be this node.
+    fn send(&mut self, entries: LockEntries<'_>, ttl: Duration, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let Some((leader, lease)) = self.leader else { return };
+        let boot = peers.boot();
+        let sent = cx.now.as_nanos();
+        if leader == self.me {
+            if self.table.lease == lease {
+                self.on_request(Requester { id: self.me, boot, sent }, entries, peers, cx);
+            }
+        } else if let Some(addr) = peers.receiver(leader) {
+            let silence = cx.now.since(*self.unanswered_since.get_or_insert(cx.now));
+            let attempt = if silence >= ttl / 6 && self.is_search_due(leader, ttl, peers, cx.now) {
+                self.searches = self.searches.wrapping_add(1);
+                self.last_search_at = cx.now;
+                Attempt::Search(self.searches)
+            } else if silence >= ttl / 4 {
+                Attempt::Urgent
+            } else {
+                // A grant takes two round trips, and the probes show how much they vary.
+                let expected = (self.pacer.round_trip * 4).max(peers.timeout().unwrap_or_default() * 2);
+                Attempt::retry_if(silence >= expected.max(ttl / 30))
+            };
+
+            let request = Lock { lease, boot, sent, lasts: 0, words: entries }.into();
+            peers.send(Peer { id: leader, addr }, &request, attempt, &mut self.rng, cx);
+        }
+    }
+
+    /// Whether no forwarder works. The datagrams of one retry share a search, and a leader from which
+    /// anything arrives is congested rather than unreachable.
+    fn is_search_due(&self, leader: NodeId, ttl: Duration, peers: Peers<'_>, now: Time) -> bool {
+        now.since(self.last_search_at) >= ttl / 30
+            && now.since(self.last_response_at) >= ttl / 3
+            && !peers.is_heard_since(leader, now - ttl / 15)
+    }
+
+    /// Handles a request or a response.
+    pub(crate) fn on_message(
+        &mut self,
+        from: Peer,
+        message: &wire::Locks<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        let wire::Locks::Lock(Lock { lease, boot, sent, lasts: ttl_ms, words: entries }) = *message;
+
+        // Requests and responses share one message. Only a response carries a TTL.
+        if ttl_ms == 0 {
+            // The table is valid only under the lease that created it (rule E22).
+            if lease != 0 && self.table.lease == lease {
+                self.on_request(Requester { id: from.id, boot, sent }, entries, peers, cx);
+            }
+            return;
+        }
+
+        // Ignore a response that is meant for another process, because `sent` is a reading of that process's
+        // clock.
+        if boot != peers.boot() || sent > cx.now.as_nanos() {
+            return;
+        }
+
+        // A delayed grant may come from the leader of a replaced generation (rule E24).
+        if Time::from_nanos(sent) < self.valid_from {
+            return;
+        }
+
+        // Only a direct response shows that the direct link to the leader works.
+        if cx.forwarded.is_none() {
+            self.unanswered_since = None;
+        }
+        self.last_response_at = cx.now;
+        self.pacer.on_response(Time::from_nanos(sent), cx.now);
+
+        // The news of a resignation can overtake a confirmation. The unlock that follows must still go to that
+        // leader, which is waiting for it (rule E35).
+        let known = self.leader;
+        self.leader = known.or(Some((from.id, lease)));
+        self.on_responses(sent, Duration::from_millis(ttl_ms.into()), entries, peers, cx);
+        self.leader = known;
+    }
+
+    fn on_responses(
+        &mut self,
+        sent: u64,
+        ttl: Duration,
+        entries: LockEntries<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        if entries.iter().all(|entry| entry.says == LockOp::Lists) {
+            return self.on_list(sent, entries, cx);
+        }
+
+        let follow_ups =
+            entries.iter().filter(|entry| self.on_response(Time::from_nanos(sent), ttl, *entry, cx));
+        let follow_ups: Vec<&str> = follow_ups.map(|entry| entry.name).collect();
+        self.send_paced(&follow_ups, peers, cx);
+    }
+
+    /// Applies the leader's response for one name. Returns whether the next request must follow immediately.
+    fn on_response(&mut self, sent: Time, ttl: Duration, entry: LockEntry<'_>, cx: &mut Ctx<'_>) -> bool {
+        let Some(request) = self.requests.get_mut(entry.name) else { return false };
+
+        // A lock's TTL starts when the request is sent, so a lock that is granted late must be renewed
+        // immediately.
+        let is_old = cx.now.since(sent) > request.ttl / 12;
+        let previous = *request;
+        let state = match request.on_response(entry, sent, ttl, cx.now) {
+            ResponseOutcome::Nothing => return false,
+            ResponseOutcome::Confirmed => return true,
+            ResponseOutcome::Changed(state) => {
+                self.deadlines.arm_by(Timer::Expire, request.deadline(), cx.now);
+                state
+            }
+            ResponseOutcome::Unlocked => {
+                self.requests.remove(entry.name);
+                return false;
+            }
+            ResponseOutcome::Lost(state) => {
+                self.requests.remove(entry.name);
+                state
+            }
+        };
+
+        self.changes.report(entry.name, &previous, state, cx);
+        matches!(state, LockState::Held { .. }) && is_old
+    }
+
+    /// Requests a page of the leader's lock list. The page starts at the lock named `from`, and omits the
+    /// first `skip` entries of that lock.
+    pub(crate) fn list(
+        &mut self,
+        from: String,
+        skip: u32,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
+        if from.len() > KEY_BYTES_MAX {
+            return Err(Rejected::Oversized { what: Field::Name, len: from.len(), max: KEY_BYTES_MAX });
+        }
+
+        let mut entries = Vec::new();
+        LockEntry { says: LockOp::Lists, wish: skip.into(), number: 0, age: 0, name: &from }
+            .put(&mut entries);
+        self.list_request = Some(ListRequest { sent: cx.now.as_nanos(), from, skip });
+        self.send(LockEntries::of(&entries), cx.config.election.lock_ttl(), peers, cx);
+        Ok(Answer::Done)
+    }
+
+    fn on_list(&mut self, sent: u64, entries: LockEntries<'_>, cx: &mut Ctx<'_>) {
+        if let Some(ListRequest { from, skip, .. }) =
+            self.list_request.take_if(|list_request| list_request.sent == sent)
+        {
+            let to_line = |entry: LockEntry<'_>| LockLine {
+                name: entry.name.into(),
+                member: NodeId(entry.wish),
+                token: Some(entry.number).filter(|token| *token != 0),
+                asked: Duration::from_secs(entry.age.into()),
+            };
+            cx.out.notify(Notice::LockList { from, skip, lines: entries.iter().map(to_line).collect() });
+        }
+    }
+
+    pub(crate) fn check(&self) {
+        assert!(
+            self.requests.values().filter(|request| !request.is_internal).count() <= LOCKS_MAX,
+            "local lock requests are bounded"
+        );
+        self.table.check();
+    }
+}
+
+/// Encoded lock entries, split into batches that each fit into a datagram.
+struct Batches {
+    encoded: Vec<Vec<u8>>,
+    room: usize,
+}
+
+impl Batches {
+    fn new(config: &Config) -> Self {
+        Self {
+            encoded: Vec::new(),
+            room: config.short_payload_max() - OVERHEAD_BYTES - LockEntries::TTL_BYTES,
+        }
+    }
+
+    fn add(&mut self, entry: LockEntry<'_>) {
+        let mut bytes = Vec::new();
+        entry.put(&mut bytes);
+        match self.encoded.last_mut().filter(|batch| batch.len() + bytes.len() <= self.room) {
+            Some(batch) => batch.put(&bytes),
+            None => self.encoded.push(bytes),
+        }
+    }
+}

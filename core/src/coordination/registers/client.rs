@@ -1,0 +1,394 @@
+//! This member's requests, from submission to result (rule I8).
+//!
+//! A request is *bound* to the term to which it is sent, and only that term may execute it. Overdue requests
+//! are not resent blindly: one small poll asks the leader which of them are missing.
+
+use alloc::collections::VecDeque;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::task::Poll;
+
+use serde::{Deserialize, Serialize};
+
+use super::env::{Env, RetryTimer, WINDOW_BYTES};
+use super::message::{Ballot, Message, Outcome, Reply};
+use super::table::decode_list;
+use super::transfer::Download;
+use crate::api::register::{RegisterError, RegisterOp, RegisterRequest, RegisterResponse, RegisterState};
+use crate::base::id::NodeId;
+use crate::base::limits::REGISTER_REQUESTS_MAX;
+use crate::base::time::Time;
+use crate::error::Rejected;
+use crate::swim::Attempt;
+
+/// The approximate size of a request without its key and value.
+const REQUEST_OVERHEAD_BYTES: usize = 96;
+
+/// The term to which a request was sent.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Binding {
+    leader: NodeId,
+    term: Ballot,
+    sent_at: Time,
+    /// The number of polls before the latest transmission. Only a later poll can show that it was lost.
+    polls_before: u64,
+    /// When to stop waiting for this term. It is `Time::MAX` until a later term serves.
+    gives_up_at: Time,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct PendingRequest {
+    seq: u64,
+    request: RegisterRequest,
+    deadline: Time,
+    binding: Option<Binding>,
+}
+
+impl PendingRequest {
+    fn send(&mut self, leader: NodeId, term: Ballot, floor: u64, polls_before: u64, env: &mut Env<'_>) {
+        // A repeated request is also forwarded, because the direct link may work only towards this node.
+        let attempt = self.escalate(Attempt::retry_if(self.binding.is_some()), env);
+        self.binding = Some(Binding { leader, term, sent_at: env.now, polls_before, gives_up_at: Time::MAX });
+
+        let request = self.request.clone();
+        let message = Message::Request { boot: env.boot, seq: self.seq, floor, term, request };
+        env.send_attempt(leader, message, attempt);
+    }
+
+    /// Makes a retry urgent in the second half of this request's time. Late acks throttle the forwarding of
+    /// other retries, so that none might pass a broken link before the deadline (rule B27).
+    fn escalate(&self, attempt: Attempt, env: &Env<'_>) -> Attempt {
+        let is_late = self.deadline.since(env.now) <= env.request_timeout / 2;
+        if attempt == Attempt::Retry && is_late { Attempt::Urgent } else { attempt }
+    }
+}
+
+/// What the current leader has last reported.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct LeaderReport {
+    term: Ballot,
+    state: RegisterState,
+    received_at: Time,
+}
+
+/// A committed list whose content is being downloaded.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct IncomingList {
+    seq: u64,
+    is_fenced: bool,
+    download: Download,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Client {
+    last_seq: u64,
+    /// The last request before the latest reseed. A clone of this process may have sent it and all earlier ones.
+    last_seq_before_reseed: u64,
+    /// The requests without a result, oldest first. They share one timeout, so they expire in this order.
+    pending: VecDeque<PendingRequest>,
+    list: Option<IncomingList>,
+    /// The leader and its lease token, as of the last step.
+    leader: Option<(NodeId, u64)>,
+    report: Option<LeaderReport>,
+    state_poll: RetryTimer,
+    result_poll: RetryTimer,
+    poll_count: u64,
+    /// Whether a result has shown that the table exists. Gossip may bring that news later.
+    pub(super) has_seen_table: bool,
+}
+
+impl Client {
+    pub(super) fn len(&self) -> usize {
+        self.pending.len() + usize::from(self.list.is_some())
+    }
+
+    pub(super) const fn next_seq(&mut self) -> u64 {
+        self.last_seq += 1;
+        self.last_seq
+    }
+
+    pub(super) fn submit(&mut self, request: RegisterRequest, deadline: Time) -> u64 {
+        let seq = self.next_seq();
+        self.pending.push_back(PendingRequest { seq, request, deadline, binding: None });
+        seq
+    }
+
+    pub(super) fn download(&mut self) -> Option<&mut Download> {
+        self.list.as_mut().map(|list| &mut list.download)
+    }
+
+    /// Returns the state of the registers, unless the leader has not reported it recently.
+    pub(super) fn state(&self, env: &mut Env<'_>) -> Option<RegisterState> {
+        let Some((leader, _)) = env.leader else { return Some(RegisterState::NoLeader) };
+        if env.directory.has_old_release(leader) {
+            return Some(RegisterState::OldRelease(vec![leader]));
+        }
+
+        let report = self.report.as_ref()?;
+        (!env.is_due(report.received_at + env.request_timeout / 2)).then(|| report.state.clone())
+    }
+
+    /// Returns the term that new requests may be bound to. A leader that has been silent for a while must
+    /// confirm its term first, because a write to a crashed leader would have an unknown outcome.
+    fn serving_term(&self, env: &Env<'_>) -> Option<Ballot> {
+        let report = self.report.as_ref().filter(|report| report.state == RegisterState::Serving)?;
+        let valid_for = (env.request_timeout / 20).max(env.response_timeout * 4);
+        (env.now <= report.received_at + valid_for).then_some(report.term)
+    }
+
+    pub(super) fn follow_leader(&mut self, env: &Env<'_>) {
+        if core::mem::replace(&mut self.leader, env.leader) != env.leader {
+            self.report = None;
+            self.state_poll = RetryTimer::default();
+            self.result_poll = RetryTimer::default();
+        }
+    }
+
+    pub(super) const fn on_seed(&mut self) {
+        self.last_seq_before_reseed = self.last_seq;
+    }
+
+    /// Gives up the bound requests, because this node has a new boot number and so a new session (rule I1).
+    pub(super) fn on_new_boot(&mut self, env: &mut Env<'_>) {
+        self.report = None;
+        self.pending.retain_mut(|pending| {
+            let may_be_sent = pending.binding.is_some() || pending.seq <= self.last_seq_before_reseed;
+            let is_unknown = may_be_sent && pending.request.has_effect();
+            if is_unknown {
+                env.complete(pending.seq, Err(RegisterError::Unknown));
+            }
+            pending.binding = None;
+            !is_unknown
+        });
+    }
+
+    pub(super) fn on_stopped(&mut self, reason: &Rejected, env: &mut Env<'_>) {
+        self.on_new_boot(env);
+        for pending in self.pending.drain(..) {
+            env.complete(pending.seq, Err(reason.clone().into()));
+        }
+        self.finish_list(Err(reason.clone().into()), env);
+    }
+
+    pub(super) fn on_reply(&mut self, from: NodeId, reply: Reply, env: &mut Env<'_>) {
+        let floor = self.pending.front().map_or(0, |oldest| oldest.seq);
+
+        match reply {
+            Reply::Done { seq, outcome } => self.on_result(from, seq, outcome, env),
+            Reply::NotExecuted { seq, term } => {
+                self.report.take_if(|report| report.term == term);
+                if let Some(pending) = self.pending.iter_mut().find(|pending| pending.seq == seq) {
+                    pending.binding.take_if(|binding| binding.term == term);
+                }
+            }
+            Reply::Missing { seq, poll } => {
+                if let Some(pending) = self.pending.iter_mut().find(|pending| pending.seq == seq)
+                    && let Some(binding) = pending.binding.filter(|binding| binding.polls_before < poll)
+                {
+                    pending.send(binding.leader, binding.term, floor, self.poll_count, env);
+                }
+            }
+            Reply::State { term, state } => {
+                // This reply does not name its poll, so a poll for results may still be lost.
+                self.state_poll.on_delivered();
+
+                let is_from_leader = self.leader.is_some_and(|(leader, _)| leader == from);
+                let is_reordered = self.serving_term(env).is_some_and(|serving| term < serving);
+                if is_from_leader && !is_reordered {
+                    self.report = Some(LeaderReport { term, state, received_at: env.now });
+                }
+            }
+        }
+    }
+
+    fn on_result(&mut self, from: NodeId, seq: u64, outcome: Outcome, env: &mut Env<'_>) {
+        let is_list = matches!(outcome, Outcome::Listed(_));
+        let Some(index) = self.pending.iter().position(|pending| pending.seq == seq) else { return };
+        if is_list && self.list.is_some() {
+            return;
+        }
+        let Some(pending) = self.pending.remove(index) else { return };
+
+        self.result_poll.on_response();
+        if let (Some(report), Some(binding)) = (&mut self.report, pending.binding)
+            && report.term == binding.term
+        {
+            report.received_at = env.now;
+        }
+
+        self.has_seen_table |= matches!(outcome, Outcome::Written(_) | Outcome::Value(Some(_)));
+        let result = match outcome {
+            Outcome::Value(register) => Ok(RegisterResponse::Value(register)),
+            Outcome::Written(version) => Ok(RegisterResponse::Written(version)),
+            Outcome::Conflict(version) => Err(RegisterError::Conflict { version }),
+            Outcome::Fenced(by) => {
+                env.out.refused_fences.extend(pending.request.fence);
+                Err(RegisterError::Fenced { by })
+            }
+            Outcome::OverQuota { bytes, max } => Err(Rejected::OverQuota { bytes, max }.into()),
+            Outcome::UnissuedToken(token) => Err(Rejected::UnissuedToken(token).into()),
+            Outcome::Expired => Err(self.unavailable_error(env)),
+            Outcome::Listed(blob) => {
+                let download = Download::of_blob(from, blob, env.now);
+                self.list = Some(IncomingList { seq, is_fenced: pending.request.has_effect(), download });
+                return;
+            }
+        };
+        env.complete(seq, result);
+    }
+
+    pub(super) fn step(&mut self, env: &mut Env<'_>) {
+        if let Some(list) = &mut self.list
+            && let Poll::Ready(bytes) = list.download.poll(env)
+        {
+            let rows = bytes.and_then(|bytes| decode_list(&bytes));
+            let failure = RegisterError::Unavailable(RegisterState::WaitingFor(vec![list.download.source]));
+            self.finish_list(rows.map(RegisterResponse::List).ok_or(failure), env);
+        }
+
+        self.expire(env);
+        if self.pending.is_empty() {
+            self.state_poll = RetryTimer::default();
+            return;
+        }
+
+        if let Some((leader, _)) = self.leader.filter(|(leader, _)| env.reachable_boot(*leader).is_some()) {
+            if let Some(term) = self.serving_term(env) {
+                self.state_poll = RetryTimer::default();
+                self.leave_earlier_terms(term, env);
+                self.send_unbound(leader, term, env);
+            } else if let Some(attempt) = self.state_poll.next_attempt(env) {
+                let poll =
+                    Message::Poll { boot: env.boot, number: 0, term: Ballot::default(), seqs: Vec::new() };
+                env.send_attempt(leader, poll, self.pending[0].escalate(attempt, env));
+            }
+        }
+        self.poll_overdue(env);
+    }
+
+    fn finish_list(&mut self, result: Result<RegisterResponse, RegisterError>, env: &mut Env<'_>) {
+        let Some(list) = self.list.take() else { return };
+
+        // Other errors promise that the request had no effect, but a fenced list has recorded its token.
+        env.complete(
+            list.seq,
+            if result.is_err() && list.is_fenced { Err(RegisterError::Unknown) } else { result },
+        );
+    }
+
+    fn expire(&mut self, env: &mut Env<'_>) {
+        while let Some(index) = (0..self.pending.len()).find(|index| self.is_overdue(*index, env))
+            && let Some(pending) = self.pending.remove(index)
+        {
+            let is_unknown = pending.binding.is_some() && pending.request.has_effect();
+            let error = if is_unknown { RegisterError::Unknown } else { self.unavailable_error(env) };
+            env.complete(pending.seq, Err(error));
+        }
+    }
+
+    /// Returns whether a request must end without a result.
+    ///
+    /// A write that waits behind a sent write to its key gets only half of its timeout. If writes arrive faster
+    /// than they commit, each would otherwise be sent just before its deadline, and end as unknown.
+    fn is_overdue(&self, index: usize, env: &mut Env<'_>) -> bool {
+        let PendingRequest { request, deadline, binding, .. } = &self.pending[index];
+        if let Some(binding) = binding {
+            return env.is_due(binding.gives_up_at.min(*deadline));
+        }
+
+        let is_sent_write = |earlier: &PendingRequest| {
+            earlier.binding.is_some() && earlier.request.is_write() && earlier.request.key == request.key
+        };
+        let is_queued = request.is_write() && self.pending.range(..index).any(is_sent_write);
+        env.is_due(if is_queued { *deadline - env.request_timeout / 2 } else { *deadline })
+    }
+
+    /// Returns the error for a request that was not executed in time. It blames the leader if no reason is known.
+    fn unavailable_error(&self, env: &mut Env<'_>) -> RegisterError {
+        let known = self.state(env).filter(|state| *state != RegisterState::Serving);
+        let leader = self.leader.map(|(leader, _)| leader);
+        RegisterError::Unavailable(
+            known.unwrap_or_else(|| RegisterState::WaitingFor(leader.into_iter().collect())),
+        )
+    }
+
+    /// Handles the requests that are bound to a term before `serving`. Reads move to the new term. Writes must
+    /// not, so they wait briefly for a last reply from the former leader.
+    fn leave_earlier_terms(&mut self, serving: Ballot, env: &mut Env<'_>) {
+        let grace = (env.request_timeout / 20).max(env.response_timeout * 4);
+
+        for pending in &mut self.pending {
+            let Some(binding) = pending.binding.as_mut().filter(|binding| binding.term < serving) else {
+                continue;
+            };
+            if pending.request.has_effect() {
+                binding.gives_up_at = binding.gives_up_at.min(env.now + grace);
+                env.wake_at(binding.gives_up_at);
+            } else {
+                pending.binding = None;
+            }
+        }
+    }
+
+    /// Sends the oldest unbound requests that fit into the window. Lists are sent one at a time.
+    ///
+    /// So are the writes to one key. A lost write would otherwise be resent after a later one, and undo it.
+    fn send_unbound(&mut self, leader: NodeId, term: Ballot, env: &mut Env<'_>) {
+        let floor = self.pending.front().map_or(0, |oldest| oldest.seq);
+        let mut has_list = self.list.is_some();
+        let mut in_flight = 0;
+
+        for index in 0..self.pending.len() {
+            let is_list = self.pending[index].request.op == RegisterOp::List;
+            if is_list && core::mem::replace(&mut has_list, true) || self.awaits_earlier_write(index) {
+                continue;
+            }
+
+            let pending = &mut self.pending[index];
+            if pending.binding.is_none() && in_flight < WINDOW_BYTES {
+                pending.send(leader, term, floor, self.poll_count, env);
+            }
+            in_flight += pending.request.payload_bytes() + REQUEST_OVERHEAD_BYTES;
+        }
+    }
+
+    fn awaits_earlier_write(&self, index: usize) -> bool {
+        let PendingRequest { request, binding, .. } = &self.pending[index];
+        let writes_same_key =
+            |earlier: &PendingRequest| earlier.request.is_write() && earlier.request.key == request.key;
+        binding.is_none() && request.is_write() && self.pending.range(..index).any(writes_same_key)
+    }
+
+    pub(super) fn check(&self) {
+        assert!(self.len() <= REGISTER_REQUESTS_MAX, "register requests are bounded");
+        assert!(
+            self.pending.iter().is_sorted_by_key(|pending| pending.seq),
+            "the oldest request is the floor"
+        );
+    }
+
+    /// Asks each leader about its requests, once the oldest request is overdue.
+    fn poll_overdue(&mut self, env: &mut Env<'_>) {
+        let bound = self.pending.iter().filter_map(|pending| Some((pending.seq, pending.binding?)));
+        let Some(oldest) = bound.clone().map(|(_, binding)| binding.sent_at).min() else { return };
+        if !env.is_due(oldest + self.result_poll.interval(env)) {
+            return;
+        }
+        let Some(attempt) = self.result_poll.next_attempt(env) else { return };
+        let attempt = self.pending[0].escalate(attempt, env);
+        self.poll_count += 1;
+
+        let mut overdue: Vec<_> =
+            bound.filter(|(_, binding)| binding.sent_at + env.response_timeout <= env.now).collect();
+        while let Some(&(_, Binding { leader, term, .. })) = overdue.first() {
+            let seqs =
+                overdue.iter().filter(|(_, binding)| binding.term == term).map(|(seq, _)| *seq).collect();
+            env.send_attempt(
+                leader,
+                Message::Poll { boot: env.boot, number: self.poll_count, term, seqs },
+                attempt,
+            );
+            overdue.retain(|(_, binding)| binding.term != term);
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! What the register protocol knows about the cluster, and what it produces in one step.
+//!
+//! Safety depends on none of this knowledge, so tests can supply arbitrary leaders and stale voters.
+
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::message::Message;
+use super::prior_use::PriorUse;
+use crate::api::action::Notice;
+use crate::api::life::Life;
+use crate::api::register::{Fence, RegisterError, RegisterResponse, RequestId};
+use crate::api::register_use::RegisterUse;
+use crate::base::deadlines::soonest;
+use crate::base::id::{NodeId, Slot};
+use crate::base::limits::FENCES_MAX;
+use crate::base::rng::Rng;
+use crate::base::time::Time;
+use crate::config::RegistersConfig;
+use crate::congestion;
+use crate::swim::Attempt;
+
+/// The bytes of requests or entries that may be in flight to one member. Anything larger is downloaded under
+/// congestion control.
+#[expect(clippy::cast_possible_truncation, reason = "the window is small")]
+pub(super) const WINDOW_BYTES: usize = congestion::WINDOW_INITIAL as usize;
+
+/// The local view of the other members and their locks.
+pub(super) trait Directory {
+    /// Returns the boot number of a live member.
+    fn live_boot(&self, id: NodeId) -> Option<u64>;
+
+    /// Returns whether a member is known to run a release without registers.
+    fn has_old_release(&self, id: NodeId) -> bool;
+
+    /// Returns the round trip to a member without queueing, if a probe has measured it.
+    fn unloaded_round_trip(&self, id: NodeId) -> Option<Duration>;
+
+    /// Returns the known members that advertise a table, in any state and of any generation.
+    fn table_holders(&self) -> Vec<NodeId>;
+
+    /// Returns the priority of another live member that stands for election.
+    fn candidate_priority(&self, id: NodeId) -> Option<u32>;
+
+    /// Returns whether a member waits for the removal of its vote.
+    fn gives_up_vote(&self, id: NodeId) -> bool;
+
+    /// Returns the highest fencing token that this node has issued under its lease.
+    fn last_token(&self, lease: u64) -> u64;
+
+    /// Returns the hashes of the locks that this leader knows to be held.
+    fn held_locks(&self) -> BTreeSet<u64>;
+}
+
+/// The limits that no setting controls.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    pub(super) fences: usize,
+    /// The number of sessions and stored results at which the leader starts a new term.
+    pub(super) session_entries: usize,
+    /// The number of requests that wait at the leader. Further requests are dropped, and resent later.
+    pub(super) queued_requests: usize,
+    /// The size of the recent entries that are kept. A replica that is further behind gets a snapshot.
+    pub(super) tail_bytes: usize,
+    /// The size of a snapshot's log writes, in total, before which no new snapshot is written.
+    pub(super) log_bytes_per_snapshot: usize,
+    /// The size of the blobs that are offered for download at which further transfers wait.
+    pub(super) upload_bytes: usize,
+}
+
+impl Limits {
+    pub(super) const DEFAULT: Self = Self {
+        fences: FENCES_MAX,
+        session_entries: 65_536,
+        queued_requests: 4_096,
+        tail_bytes: 1 << 20,
+        log_bytes_per_snapshot: 256 * 1_024,
+        upload_bytes: 12 << 20,
+    };
+
+    /// Limits that a simulation reaches.
+    pub(super) const TINY: Self = Self {
+        fences: 5,
+        session_entries: 16,
+        queued_requests: 4,
+        tail_bytes: 1_500,
+        log_bytes_per_snapshot: 1_024,
+        upload_bytes: 8 * 1_024,
+    };
+}
+
+/// The effects of one step.
+#[derive(Debug, Default)]
+pub(super) struct Output {
+    pub(super) messages: Vec<(NodeId, Message, Attempt)>,
+    /// The messages of transfers, which wait for the congestion window.
+    pub(super) bulk: Vec<(NodeId, Message, Attempt)>,
+    /// The messages from this node to itself.
+    pub(super) loopback: VecDeque<Message>,
+    pub(super) notices: Vec<Notice<'static>>,
+    /// A disk write, with its serial number.
+    pub(super) write: Option<(Slot, u64, Vec<u8>)>,
+    pub(super) next_wake: Option<Time>,
+    /// A stored fencing token that this leader's tokens do not exceed, so that it needs a new lease.
+    pub(super) token_to_exceed: Option<u64>,
+    /// The voter to which this leader must hand over, because its own replica keeps it from serving.
+    pub(super) successor: Option<NodeId>,
+    /// The fences of this node's requests that the registers have refused.
+    pub(super) refused_fences: Vec<Fence>,
+}
+
+/// The inputs and outputs of one step of the protocol.
+pub(super) struct Env<'a> {
+    pub(super) now: Time,
+    pub(super) me: NodeId,
+    pub(super) boot: u64,
+    /// The origin of the verified roster's generation, or 0 if there is no verified roster.
+    pub(super) origin: u64,
+    /// Whether the generation is not on the disk yet. After a crash, a table would count as foreign.
+    pub(super) is_origin_unstored: bool,
+    /// The generation of the local roster, even if it is unverified.
+    pub(super) generation: Life,
+    pub(super) prior_use: &'a mut PriorUse,
+    /// A number that changes whenever the members in `directory` do.
+    pub(super) view: u64,
+    /// Whether the message that this step handles has come through another member.
+    pub(super) is_forwarded: bool,
+    /// The leader and the token of its lease.
+    pub(super) leader: Option<(NodeId, u64)>,
+    pub(super) voters: &'a [NodeId],
+    /// Whether a voter advertises a table, or the cluster has certainly had one.
+    pub(super) is_in_use: bool,
+    pub(super) directory: &'a dyn Directory,
+    pub(super) settings: &'a RegistersConfig,
+    pub(super) limits: &'a Limits,
+    pub(super) request_timeout: Duration,
+    pub(super) lease_duration: Duration,
+    /// The time to wait for a response before the first retry.
+    pub(super) response_timeout: Duration,
+    pub(super) rng: &'a mut Rng,
+    pub(super) out: Output,
+}
+
+impl Env<'_> {
+    /// Returns the token of this node's lease, if it is the leader.
+    pub(super) fn lease(&self) -> Option<u64> {
+        self.leader.filter(|(id, _)| *id == self.me).map(|(_, token)| token)
+    }
+
+    /// Returns what this member knows about earlier registers of its origin.
+    pub(super) fn register_use(&self) -> RegisterUse {
+        self.prior_use.known().level_in(self.generation)
+    }
+
+    /// Returns the boot number of a member that is live and supports registers.
+    pub(super) fn reachable_boot(&self, id: NodeId) -> Option<u64> {
+        if id == self.me {
+            return Some(self.boot);
+        }
+        if self.directory.has_old_release(id) { None } else { self.directory.live_boot(id) }
+    }
+
+    pub(super) fn send(&mut self, to: NodeId, message: Message) {
+        self.send_attempt(to, message, Attempt::First);
+    }
+
+    /// Sends a response under the congestion window, unless it must return through a forwarder.
+    pub(super) fn send_bulk(&mut self, to: NodeId, message: Message) {
+        if to == self.me || self.is_forwarded {
+            self.send(to, message);
+        } else {
+            self.out.bulk.push((to, message, Attempt::First));
+        }
+    }
+
+    pub(super) fn send_attempt(&mut self, to: NodeId, message: Message, attempt: Attempt) {
+        if to == self.me {
+            self.out.loopback.push_back(message);
+        } else {
+            self.out.messages.push((to, message, attempt));
+        }
+    }
+
+    /// Reports the result of a request to the application.
+    pub(super) fn complete(&mut self, seq: u64, result: Result<RegisterResponse, RegisterError>) {
+        self.out.notices.push(Notice::Register { id: RequestId(seq), result });
+    }
+
+    /// Requests another step at a future time.
+    pub(super) fn wake_at(&mut self, at: Time) {
+        if self.now < at && at < Time::MAX {
+            self.out.next_wake = soonest(self.out.next_wake, Some(at));
+        }
+    }
+
+    /// Returns whether a deadline has passed. If not, requests another step at the deadline.
+    pub(super) fn is_due(&mut self, deadline: Time) -> bool {
+        self.wake_at(deadline);
+
+        // Deadlines saturate at `Time::MAX`, where a retry would be due again immediately (rule G3).
+        deadline <= self.now && deadline < Time::MAX
+    }
+}
+
+/// A retry timer with exponential backoff.
+///
+/// Each retry doubles the interval, and each response halves it. The interval thus follows a slow disk or a
+/// full link, which the round trips of probes do not show.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct RetryTimer {
+    sent_at: Option<Time>,
+    doublings: u32,
+    /// Whether nothing shows that the latest request has arrived. Only then is the next one forwarded.
+    may_be_lost: bool,
+}
+
+impl RetryTimer {
+    pub(super) fn interval(self, env: &Env<'_>) -> Duration {
+        let longest = (env.request_timeout / 8).max(env.response_timeout);
+        env.response_timeout.saturating_mul(1 << self.doublings).min(longest)
+    }
+
+    /// Restarts the timer, because a request was sent.
+    pub(super) fn on_sent(&mut self, env: &mut Env<'_>) {
+        self.sent_at = Some(env.now);
+        self.may_be_lost = true;
+        env.wake_at(env.now + self.interval(env));
+    }
+
+    /// Records that the latest request has arrived, although its result may still be outstanding.
+    pub(super) const fn on_delivered(&mut self) {
+        self.may_be_lost = false;
+    }
+
+    pub(super) const fn on_response(&mut self) {
+        self.doublings = self.doublings.saturating_sub(1);
+    }
+
+    /// Returns the attempt that is due now, if any, and restarts the timer. The first attempt is due immediately.
+    pub(super) fn next_attempt(&mut self, env: &mut Env<'_>) -> Option<Attempt> {
+        let attempt = Attempt::retry_if(self.may_be_lost);
+        if let Some(sent_at) = self.sent_at {
+            let interval = self.interval(env);
+            if !env.is_due(sent_at + interval) {
+                return None;
+            }
+            self.doublings += u32::from(interval < env.request_timeout / 8);
+        }
+
+        self.on_sent(env);
+        Some(attempt)
+    }
+}

@@ -1,0 +1,184 @@
+//! The other subsystems, as the registers use them.
+
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::codec::Codec as _;
+use super::env::{Directory, Output};
+use super::message::Message;
+use crate::api::life::Life;
+use crate::api::register::Fence;
+use crate::api::roster::Roster;
+use crate::base::id::NodeId;
+use crate::base::limits::REPLICAS_MAX;
+use crate::base::rng::Rng;
+use crate::broadcast::TransferBatch;
+use crate::context::{Ctx, Signal};
+use crate::election::Election;
+use crate::locks::Locks;
+use crate::quorum::{LocalRoster, Quorum};
+use crate::reconcile::Peer;
+use crate::swim::{Attempt, Peers};
+use crate::wire::{Capability, REGISTER_BATCH_BYTES, RegisterBatch};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Services<'a> {
+    pub(crate) peers: Peers<'a>,
+    pub(crate) roster: &'a LocalRoster,
+    pub(crate) election: &'a Election,
+    pub(crate) locks: &'a Locks,
+    /// The origin of the generation that is on the disk.
+    pub(crate) stored_origin: u64,
+}
+
+impl<'a> Services<'a> {
+    pub(crate) const fn new(
+        peers: Peers<'a>,
+        quorum: &'a Quorum,
+        election: &'a Election,
+        locks: &'a Locks,
+    ) -> Self {
+        let stored_origin = quorum.rosters.disk.generation().origin();
+        Self { peers, roster: &quorum.rosters.local, election, locks, stored_origin }
+    }
+
+    /// Returns the roster if it is verified and its voters grant leases.
+    fn leased_roster(self) -> Option<&'a Roster> {
+        self.roster.followed().filter(|roster| roster.leased)
+    }
+
+    pub(super) fn voters(self) -> impl Iterator<Item = NodeId> + 'a {
+        self.leased_roster().into_iter().flat_map(Roster::usable_voters)
+    }
+
+    /// Returns the origin of the current generation, or 0 if there is no usable roster.
+    pub(super) fn origin(self) -> u64 {
+        self.leased_roster().map_or(0, |_| self.generation().origin())
+    }
+
+    /// Returns the generation of the local roster, even if it is unverified.
+    pub(super) fn generation(self) -> Life {
+        self.roster.roster_ref.known_generation()
+    }
+
+    pub(super) fn has_voter_with_table(self) -> bool {
+        self.voters().any(|id| self.peers.supports(id, Capability::RegisterTable))
+    }
+
+    /// Returns whether a member can expect to join the replica set. A voter with an older release may prevent
+    /// that, and a rolling upgrade must not wait for it.
+    pub(super) fn can_admit(self, id: NodeId) -> bool {
+        self.voters().any(|voter| voter == id)
+            && self.voters().count() <= REPLICAS_MAX
+            && !self.voters().any(|voter| self.has_old_release(voter))
+    }
+
+    /// Turns the effects of a step into actions and signals.
+    pub(super) fn perform(
+        self,
+        out: Output,
+        transfers: &mut VecDeque<(NodeId, TransferBatch)>,
+        rng: &mut Rng,
+        cx: &mut Ctx<'_>,
+    ) {
+        if self.peers.is_running() {
+            for (id, attempt, bytes) in batches(&out.messages) {
+                self.send(id, &bytes, attempt, rng, cx);
+            }
+            for (id, attempt, bytes) in batches(&out.bulk) {
+                // The send queue reaches only visible members, and only directly.
+                if self.peers.receiver(id).is_some() && self.peers.intermediary_for(id).is_none() {
+                    transfers.push_back((id, TransferBatch { origin: self.origin(), bytes }));
+                } else {
+                    self.send(id, &bytes, attempt, rng, cx);
+                }
+            }
+        }
+
+        // Notices precede the write, so that a driver can back up a table before it is replaced.
+        for notice in out.notices {
+            cx.out.notify(notice);
+        }
+        if let Some((slot, serial, bytes)) = out.write {
+            cx.out.store(slot, serial, &bytes);
+        }
+        if let Some(token) = out.token_to_exceed {
+            cx.signals.push(Signal::TokenUsed(token));
+        }
+        if let Some(successor) = out.successor {
+            cx.signals.push(Signal::HandOver(successor));
+        }
+        for fence in out.refused_fences {
+            cx.signals.push(Signal::Fenced(fence));
+        }
+    }
+
+    fn send(self, id: NodeId, bytes: &[u8], attempt: Attempt, rng: &mut Rng, cx: &mut Ctx<'_>) {
+        if let Some(addr) = self.peers.live_addr(id) {
+            let batch = RegisterBatch { origin: self.origin(), bytes };
+            self.peers.send(Peer { id, addr }, &batch.into(), attempt, rng, cx);
+        }
+
+        // A probe finds an intermediary, which then forwards first attempts too.
+        if attempt == Attempt::Urgent {
+            cx.signals.push(Signal::MemberSilent(id));
+        }
+    }
+}
+
+/// Encodes messages. Those for the same member share datagrams, and keep their order.
+fn batches(messages: &[(NodeId, Message, Attempt)]) -> Vec<(NodeId, Attempt, Vec<u8>)> {
+    let mut batches: Vec<(NodeId, Attempt, Vec<u8>)> = Vec::new();
+    for (to, message, attempt) in messages {
+        let framed = message.encode().encode();
+        match batches.iter_mut().rfind(|(receiver, ..)| receiver == to) {
+            Some((_, other, bytes))
+                if other == attempt && bytes.len() + framed.len() <= REGISTER_BATCH_BYTES =>
+            {
+                bytes.extend(framed);
+            }
+            Some(_) | None => batches.push((*to, *attempt, framed)),
+        }
+    }
+    batches
+}
+
+impl Directory for Services<'_> {
+    fn live_boot(&self, id: NodeId) -> Option<u64> {
+        self.peers.live_addr(id).and_then(|_| self.peers.boot_of(id))
+    }
+
+    fn has_old_release(&self, id: NodeId) -> bool {
+        !self.peers.supports(id, Capability::Registers) && self.peers.has_record(id)
+    }
+
+    fn unloaded_round_trip(&self, id: NodeId) -> Option<Duration> {
+        self.peers.unloaded_round_trip(id)
+    }
+
+    fn table_holders(&self) -> Vec<NodeId> {
+        self.peers.members_with(Capability::RegisterTable).collect()
+    }
+
+    fn candidate_priority(&self, id: NodeId) -> Option<u32> {
+        let (_, _, candidacy) = self.peers.candidate(id)?;
+        candidacy.stands.then_some(candidacy.priority)
+    }
+
+    fn gives_up_vote(&self, id: NodeId) -> bool {
+        self.peers.gives_up_vote(id)
+    }
+
+    fn last_token(&self, lease: u64) -> u64 {
+        self.locks.last_token(lease)
+    }
+
+    fn held_locks(&self) -> BTreeSet<u64> {
+        let mut hashes = BTreeSet::new();
+        for name in self.locks.granted_names() {
+            hashes.insert(Fence::lock(name, 0).lock);
+        }
+        hashes
+    }
+}

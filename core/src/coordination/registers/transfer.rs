@@ -1,0 +1,363 @@
+//! Bulk transfers of snapshots, log entries and lists.
+//!
+//! The source keeps an immutable copy of the bytes, and sends the parts under the congestion window that all
+//! its data for the receiver shares (rule C16). The receiver requests a part again once a later request has
+//! been answered. It paces its requests too, because forwarders and earlier releases respond immediately.
+
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::task::Poll;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::env::{Env, RetryTimer};
+use super::message::{Blob, FETCH_PARTS_MAX, Message, Stamp, Transfer};
+use crate::base::id::NodeId;
+use crate::base::limits::FRAGMENT_BYTES;
+use crate::base::time::Time;
+use crate::congestion::Path;
+use crate::swim::Attempt;
+
+/// The maximum size of a transfer. It exceeds a snapshot with the largest quota and all fences.
+const BLOB_BYTES_MAX: usize = 5 << 20;
+/// After a member has opened a transfer, it must wait this long per byte before it may replace the transfer.
+/// This limits the CPU time that forged requests can spend on snapshots.
+const REOPEN_NANOS_PER_BYTE: u64 = 50;
+
+/// A blob that one member may download.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Upload {
+    receiver: NodeId,
+    /// The id of the receiver's `Open` message, or `None` for a list.
+    open_id: Option<u64>,
+    handle: u64,
+    bytes: Vec<u8>,
+    used_at: Time,
+}
+
+impl Upload {
+    fn may_be_replaced(&self, now: Time) -> bool {
+        now >= self.used_at + Duration::from_nanos(self.bytes.len() as u64 * REOPEN_NANOS_PER_BYTE)
+    }
+
+    const fn blob(&self) -> Blob {
+        Blob::Remote { handle: self.handle, len: self.bytes.len() }
+    }
+}
+
+/// The blobs that this node offers: at most one list and one table update for each member.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Uploads(Vec<Upload>);
+
+impl Uploads {
+    fn total_bytes(&self) -> usize {
+        self.0.iter().map(|upload| upload.bytes.len()).sum()
+    }
+
+    /// Offers the list that `encode` produces within a size limit. Returns `None` if the list must wait.
+    pub(super) fn offer_list(
+        &mut self,
+        receiver: NodeId,
+        encode: impl FnOnce(usize) -> Option<Vec<u8>>,
+        env: &mut Env<'_>,
+    ) -> Option<Blob> {
+        let is_previous_list = |upload: &Upload| upload.receiver == receiver && upload.open_id.is_none();
+        if self.0.iter().any(|upload| is_previous_list(upload) && !upload.may_be_replaced(env.now)) {
+            return None;
+        }
+        self.0.retain(|upload| !is_previous_list(upload));
+
+        // Lists get only half of the memory, so that they cannot keep a replica from catching up.
+        let has_room = self.total_bytes() < env.limits.upload_bytes / 2;
+        let bytes = encode(if has_room { BLOB_BYTES_MAX } else { FRAGMENT_BYTES })?;
+        Some(self.offer(receiver, None, bytes, env))
+    }
+
+    /// Offers the table update that `encode` produces, in response to an `Open` message.
+    pub(super) fn on_open(
+        &mut self,
+        from: NodeId,
+        id: u64,
+        encode: impl FnOnce() -> Vec<u8>,
+        env: &mut Env<'_>,
+    ) {
+        if let Some(index) =
+            self.0.iter().position(|upload| upload.receiver == from && upload.open_id.is_some())
+        {
+            let upload = &self.0[index];
+            if upload.open_id == Some(id) {
+                return env.send(from, Message::Transfer(Transfer::Opened { id, blob: upload.blob() }));
+            }
+            if !upload.may_be_replaced(env.now) {
+                return;
+            }
+            self.0.remove(index);
+        }
+
+        if self.total_bytes() < env.limits.upload_bytes {
+            let blob = self.offer(from, Some(id), encode(), env);
+            env.send(from, Message::Transfer(Transfer::Opened { id, blob }));
+        }
+    }
+
+    fn offer(&mut self, receiver: NodeId, open_id: Option<u64>, bytes: Vec<u8>, env: &mut Env<'_>) -> Blob {
+        if bytes.len() <= FRAGMENT_BYTES || receiver == env.me {
+            return Blob::Inline(bytes);
+        }
+
+        let upload = Upload { receiver, open_id, handle: env.rng.next_u64(), bytes, used_at: env.now };
+        let blob = upload.blob();
+        self.0.push(upload);
+        blob
+    }
+
+    pub(super) fn on_fetch(
+        &mut self,
+        from: NodeId,
+        handle: u64,
+        tag: u32,
+        parts: &[usize],
+        env: &mut Env<'_>,
+    ) {
+        let Some(upload) =
+            self.0.iter_mut().find(|upload| (upload.receiver, upload.handle) == (from, handle))
+        else {
+            return env.send(from, Message::Transfer(Transfer::Close { handle }));
+        };
+        upload.used_at = env.now;
+
+        for &index in parts {
+            if let Some(bytes) = upload.bytes.chunks(FRAGMENT_BYTES).nth(index) {
+                env.send_bulk(
+                    from,
+                    Message::Transfer(Transfer::Part { handle, index, bytes: bytes.to_vec() }),
+                );
+            }
+        }
+        env.send_bulk(from, Message::Transfer(Transfer::Echo { handle, tag }));
+    }
+
+    pub(super) fn on_close(&mut self, handle: u64) {
+        self.0.retain(|upload| upload.handle != handle);
+    }
+
+    pub(super) fn expire(&mut self, env: &mut Env<'_>) {
+        self.0.retain(|upload| !env.is_due(upload.used_at + env.request_timeout / 2));
+    }
+}
+
+/// A blob of which some parts have arrived.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct PartialBlob {
+    handle: u64,
+    bytes: Vec<u8>,
+    has_part: Vec<bool>,
+    missing_count: usize,
+    /// The parts to request next.
+    unrequested: VecDeque<usize>,
+    /// The requested parts, each with its transmission number in `path`.
+    requested: VecDeque<(usize, u64)>,
+    path: Path,
+    last_tag: u32,
+    requested_at: Time,
+    /// Whether the latest request was an empty one, after a timeout.
+    is_polling: bool,
+    /// Whether the latest echo has come through another member, so that the direct link is probably broken.
+    is_detoured: bool,
+    /// Whether the first requests were all lost. The link may then work only towards this node, which the
+    /// echoes do not show, because their direct copies arrive first.
+    has_lost_first_requests: bool,
+}
+
+impl PartialBlob {
+    fn new(handle: u64, len: usize) -> Self {
+        let parts = len.div_ceil(FRAGMENT_BYTES);
+        Self {
+            handle,
+            bytes: vec![0; len],
+            has_part: vec![false; parts],
+            missing_count: parts,
+            unrequested: (0..parts).collect(),
+            requested: VecDeque::new(),
+            path: Path::default(),
+            last_tag: 0,
+            requested_at: Time::ZERO,
+            is_polling: false,
+            is_detoured: false,
+            has_lost_first_requests: false,
+        }
+    }
+
+    fn has_no_part(&self) -> bool {
+        self.missing_count == self.has_part.len()
+    }
+
+    /// Stores a part, and returns whether it is new.
+    fn insert(&mut self, index: usize, bytes: &[u8]) -> bool {
+        let Some(part) = self.bytes.chunks_mut(FRAGMENT_BYTES).nth(index) else { return false };
+        if part.len() != bytes.len() || self.has_part[index] {
+            return false;
+        }
+
+        part.copy_from_slice(bytes);
+        self.has_part[index] = true;
+        self.missing_count -= 1;
+        true
+    }
+
+    fn request_parts(&mut self, source: NodeId, env: &mut Env<'_>) {
+        // An overtaken part goes to the back of the queue, so that it can still arrive if it was only reordered.
+        while let Some(&(index, transmission)) = self.requested.front()
+            && self.path.has_passed(transmission)
+        {
+            self.requested.pop_front();
+            if !self.has_part[index] {
+                self.unrequested.push_back(index);
+                self.path.on_lost(transmission);
+            }
+        }
+
+        let mut parts = Vec::new();
+        while self.path.is_open(env.now)
+            && let Some(index) = self.unrequested.pop_front()
+        {
+            if !self.has_part[index] {
+                self.path.on_sent(FRAGMENT_BYTES, env.now);
+                self.path.on_transmitted();
+                self.requested.push_back((index, self.path.transmissions()));
+                parts.push(index);
+            }
+            if self.path.needs_marker() || parts.len() == FETCH_PARTS_MAX {
+                self.send_fetch(source, core::mem::take(&mut parts), env);
+            }
+        }
+
+        if !self.unrequested.is_empty() && !self.path.is_full() {
+            env.wake_at(self.path.next_wake(true));
+        }
+
+        // After a timeout, an empty request finds out whether the parts are lost or only delayed.
+        if !parts.is_empty() || !self.requested.is_empty() && env.is_due(self.timeout_at(env)) {
+            self.send_fetch(source, parts, env);
+        }
+    }
+
+    fn timeout_at(&self, env: &Env<'_>) -> Time {
+        self.path.poll_at().max(self.requested_at + env.response_timeout)
+    }
+
+    fn send_fetch(&mut self, source: NodeId, parts: Vec<usize>, env: &mut Env<'_>) {
+        self.last_tag = self.last_tag.wrapping_add(1);
+        self.path.on_marker(self.last_tag, env.now);
+        self.requested_at = env.now;
+
+        let attempt = if self.has_lost_first_requests && self.has_no_part() {
+            Attempt::Urgent
+        } else if parts.is_empty() {
+            Attempt::Retry
+        } else if self.is_detoured || self.has_lost_first_requests {
+            Attempt::Detour
+        } else {
+            Attempt::First
+        };
+        self.is_polling = parts.is_empty();
+
+        let fetch = Transfer::Fetch { handle: self.handle, tag: self.last_tag, parts };
+        env.send_attempt(source, Message::Transfer(fetch), attempt);
+        env.wake_at(self.timeout_at(env));
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum DownloadState {
+    Opening { id: u64, after: Option<Stamp>, retry: RetryTimer },
+    Fetching(Box<PartialBlob>),
+    Complete(Vec<u8>),
+    Failed,
+}
+
+impl From<Blob> for DownloadState {
+    fn from(blob: Blob) -> Self {
+        match blob {
+            Blob::Inline(bytes) => Self::Complete(bytes),
+            Blob::Remote { handle, len: len @ 1..=BLOB_BYTES_MAX } => {
+                Self::Fetching(Box::new(PartialBlob::new(handle, len)))
+            }
+            Blob::Remote { .. } => Self::Failed,
+        }
+    }
+}
+
+/// The receiving side of a transfer.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Download {
+    pub(super) source: NodeId,
+    state: DownloadState,
+    progress_at: Time,
+}
+
+impl Download {
+    /// Starts to download the entries after a stamp. Without a stamp, or if the source no longer has those
+    /// entries, the result is a snapshot.
+    pub(super) fn of_table(source: NodeId, after: Option<Stamp>, env: &mut Env<'_>) -> Self {
+        let state = DownloadState::Opening { id: env.rng.next_u64(), after, retry: RetryTimer::default() };
+        Self { source, state, progress_at: env.now }
+    }
+
+    pub(super) fn of_blob(source: NodeId, blob: Blob, now: Time) -> Self {
+        Self { source, state: blob.into(), progress_at: now }
+    }
+
+    /// Handles a message if it belongs to this download.
+    pub(super) fn on_message(&mut self, message: &Transfer, env: &mut Env<'_>) {
+        match (&mut self.state, message) {
+            (DownloadState::Opening { id: expected, .. }, Transfer::Opened { id, blob })
+                if id == expected =>
+            {
+                *self = Self::of_blob(self.source, blob.clone(), env.now);
+            }
+            (DownloadState::Fetching(blob), Transfer::Part { handle, index, bytes })
+                if *handle == blob.handle =>
+            {
+                if blob.insert(*index, bytes) {
+                    self.progress_at = env.now;
+                }
+                if blob.missing_count == 0 {
+                    env.send(self.source, Message::Transfer(Transfer::Close { handle: *handle }));
+                    self.state = DownloadState::Complete(core::mem::take(&mut blob.bytes));
+                }
+            }
+            (DownloadState::Fetching(blob), Transfer::Echo { handle, tag }) if *handle == blob.handle => {
+                blob.is_detoured = env.is_forwarded;
+                blob.has_lost_first_requests |=
+                    blob.is_polling && *tag == blob.last_tag && blob.has_no_part();
+                blob.path.seed_round_trip(|| env.directory.unloaded_round_trip(self.source));
+                blob.path.on_marker_echo(*tag, 1, env.now);
+            }
+            (DownloadState::Fetching(blob), Transfer::Close { handle }) if *handle == blob.handle => {
+                self.state = DownloadState::Failed;
+            }
+            _ => {}
+        }
+    }
+
+    /// Sends the requests that are due. When the download ends, returns its bytes, or `None` if it has failed.
+    pub(super) fn poll(&mut self, env: &mut Env<'_>) -> Poll<Option<Vec<u8>>> {
+        match &mut self.state {
+            DownloadState::Complete(bytes) => return Poll::Ready(Some(core::mem::take(bytes))),
+            DownloadState::Failed => return Poll::Ready(None),
+            _ if env.is_due(self.progress_at + env.request_timeout / 2) => return Poll::Ready(None),
+            DownloadState::Opening { id, after, retry } => {
+                if let Some(attempt) = retry.next_attempt(env) {
+                    let open = Transfer::Open { id: *id, after: *after };
+                    env.send_attempt(self.source, Message::Transfer(open), attempt);
+                }
+            }
+            DownloadState::Fetching(blob) => blob.request_parts(self.source, env),
+        }
+        Poll::Pending
+    }
+}

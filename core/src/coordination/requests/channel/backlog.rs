@@ -1,0 +1,335 @@
+//! The messages of a channel that are not acknowledged yet, and the order in which their pieces are sent.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::limits::FRAGMENT_BYTES;
+use crate::base::time::Time;
+use crate::requests::{budget, message};
+use crate::wire::{ChannelFrame, PIECE_WINDOW, Piece};
+
+/// The lanes take turns, so that short messages overtake long ones, and results never wait behind requests.
+/// The first lane holds short results, and the second long ones.
+const LANES: usize = 4;
+
+/// Identifies a message within its channel. Keys rise in the order of submission.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(in crate::coordination::requests) struct MessageKey(u64);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::coordination::requests) enum Class {
+    /// The message is charged to the budget of results. Nobody withdraws it.
+    Result,
+    Request,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Message {
+    bytes: Vec<u8>,
+    class: Class,
+    queued_at: Time,
+    deadline: Time,
+    /// The number of the first piece. It is assigned when that piece is sent.
+    first: u64,
+    sent: u8,
+    acknowledged: u8,
+}
+
+impl Message {
+    fn count(&self) -> u8 {
+        u8::try_from(self.bytes.len().div_ceil(FRAGMENT_BYTES)).expect("the commands limit the length")
+    }
+
+    fn lane(&self) -> usize {
+        2 * usize::from(self.class == Class::Request) + usize::from(self.count() > 1)
+    }
+
+    fn piece(&self, number: u64, index: u8, now: Time) -> Piece<'_> {
+        let start = usize::from(index) * FRAGMENT_BYTES;
+        let bytes = &self.bytes[start..self.bytes.len().min(start + FRAGMENT_BYTES)];
+        Piece {
+            number,
+            index,
+            count: self.count(),
+            millis_left: message::millis(self.deadline.since(now)),
+            bytes,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct SentPiece {
+    key: MessageKey,
+    /// The path's number for the latest frame with this piece.
+    transmission: u64,
+    is_repeated: bool,
+}
+
+/// The pieces of the frame that is being built.
+#[derive(Debug)]
+pub(super) struct Packet<'a> {
+    pub(super) bytes: &'a mut Vec<u8>,
+    pub(super) room: usize,
+    pub(super) floor: u64,
+    pub(super) transmission: u64,
+    pub(super) now: Time,
+}
+
+impl Packet<'_> {
+    fn push(&mut self, piece: &Piece<'_>) -> bool {
+        let fits = self.bytes.len() + piece.encoded_len() <= self.room;
+        if fits {
+            piece.encode(self.floor, self.bytes);
+        }
+        fits
+    }
+}
+
+/// A piece that a later echo has shown to be missing.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Loss {
+    pub(super) transmission: u64,
+    pub(super) is_repeated: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Backlog {
+    messages: BTreeMap<MessageKey, Message>,
+    last_key: MessageKey,
+    /// The messages that have pieces which were never sent.
+    lanes: [BTreeSet<MessageKey>; LANES],
+    next_lane: usize,
+    /// The number of the first piece of the next message.
+    pub(super) next_number: u64,
+    unacknowledged: BTreeMap<u64, SentPiece>,
+    /// The unacknowledged pieces that must be sent again.
+    lost: BTreeSet<u64>,
+    pub(super) result_bytes: usize,
+}
+
+impl Backlog {
+    pub(super) fn starting_at(next_number: u64) -> Self {
+        Self { next_number, ..Self::default() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.messages.is_empty()
+    }
+
+    /// Returns whether a piece could be sent if the path allowed it.
+    pub(super) fn has_sendable(&self) -> bool {
+        let floor = self.floor();
+        !self.lost.is_empty() || self.heads().any(|message| self.fits_window(message, floor))
+    }
+
+    fn heads(&self) -> impl Iterator<Item = &Message> {
+        self.lanes.iter().filter_map(BTreeSet::first).map(|key| &self.messages[key])
+    }
+
+    fn fits_window(&self, message: &Message, floor: u64) -> bool {
+        message.sent > 0 || self.next_number + u64::from(message.count()) <= floor + PIECE_WINDOW
+    }
+
+    /// Returns the lowest number that may still be sent.
+    pub(super) fn floor(&self) -> u64 {
+        let started = self.heads().filter(|message| message.sent > 0);
+        let unsent = started.map(|message| message.first + u64::from(message.sent));
+        unsent.chain(self.unacknowledged.keys().next().copied()).fold(self.next_number, u64::min)
+    }
+
+    /// Returns how long the oldest result has been waiting for its turn.
+    pub(super) fn result_delay(&self, now: Time) -> Duration {
+        let results = self.heads().filter(|message| message.class == Class::Result);
+        results.map(|message| now.since(message.queued_at)).max().unwrap_or_default()
+    }
+
+    /// Returns the number of results of one piece that are waiting for their turn.
+    pub(super) fn short_results(&self) -> usize {
+        self.lanes[0].len()
+    }
+
+    pub(super) fn push(&mut self, bytes: Vec<u8>, class: Class, deadline: Time, now: Time) -> MessageKey {
+        if class == Class::Result {
+            self.result_bytes += budget::cost(bytes.len());
+        }
+
+        let message = Message { bytes, class, queued_at: now, deadline, first: 0, sent: 0, acknowledged: 0 };
+        self.last_key.0 += 1;
+        self.lanes[message.lane()].insert(self.last_key);
+        self.messages.insert(self.last_key, message);
+        self.last_key
+    }
+
+    /// Returns whether the receiver cannot have the message yet, because one of its pieces was never sent.
+    pub(super) fn is_unsent(&self, key: MessageKey) -> bool {
+        self.messages.get(&key).is_some_and(|message| message.sent < message.count())
+    }
+
+    /// Returns whether no piece of the message has been sent.
+    pub(super) fn is_queued(&self, key: MessageKey) -> bool {
+        self.messages.get(&key).is_some_and(|message| message.sent == 0)
+    }
+
+    /// Stops sending a message.
+    pub(super) fn remove(&mut self, key: MessageKey) {
+        let Some(message) = self.messages.remove(&key) else { return };
+        self.lanes[message.lane()].remove(&key);
+        if message.class == Class::Result {
+            self.result_bytes -= budget::cost(message.bytes.len());
+        }
+
+        if message.acknowledged < message.sent {
+            for number in message.first..message.first + u64::from(message.sent) {
+                self.unacknowledged.remove(&number);
+                self.lost.remove(&number);
+            }
+        }
+    }
+
+    /// Removes the results whose deadline is not after `time`.
+    pub(super) fn expire_results(&mut self, time: Time) {
+        let is_expired = |message: &Message| message.class == Class::Result && message.deadline <= time;
+        let expired = self.messages.iter().filter(|(_, message)| is_expired(message));
+        for key in expired.map(|(key, _)| *key).collect::<Vec<_>>() {
+            self.remove(key);
+        }
+    }
+
+    /// Removes all messages. Neither their keys nor their numbers are used again.
+    pub(super) fn clear(&mut self) {
+        *self = Self { last_key: self.last_key, ..Self::starting_at(self.next_number) };
+    }
+
+    pub(super) fn on_acknowledgements(&mut self, frame: &ChannelFrame<'_>) {
+        let end = frame.received_below + 64 * frame.received.len() as u64;
+        let candidates = self.unacknowledged.range(..end).map(|(number, _)| *number);
+
+        for number in candidates.filter(|number| frame.acknowledges(*number)).collect::<Vec<_>>() {
+            let Some(SentPiece { key, .. }) = self.unacknowledged.remove(&number) else { continue };
+            self.lost.remove(&number);
+
+            let message = self.messages.get_mut(&key).expect("a piece is removed with its message");
+            message.acknowledged += 1;
+            if message.acknowledged == message.count() {
+                self.remove(key);
+            }
+        }
+    }
+
+    /// Marks the unacknowledged pieces as lost whose frames have left the network, and returns the latest loss.
+    pub(super) fn detect_loss(&mut self, has_passed: impl Fn(u64) -> bool) -> Option<Loss> {
+        let mut latest: Option<Loss> = None;
+        for (number, piece) in &self.unacknowledged {
+            if has_passed(piece.transmission) && self.lost.insert(*number) {
+                let loss = latest.get_or_insert(Loss { transmission: 0, is_repeated: false });
+                loss.transmission = loss.transmission.max(piece.transmission);
+                loss.is_repeated |= piece.is_repeated;
+            }
+        }
+        latest
+    }
+
+    /// Fills a frame with lost pieces, and then with new ones.
+    pub(super) fn pack(&mut self, packet: &mut Packet<'_>) {
+        while let Some(&number) = self.lost.first() {
+            if !self.repeat(number, packet) {
+                return;
+            }
+        }
+
+        // A lane whose piece does not fit keeps its turn, or short messages could starve long ones.
+        let mut idle_lanes = 0;
+        while idle_lanes < LANES {
+            match self.pack_lane(self.next_lane, packet) {
+                LaneTurn::Idle => idle_lanes += 1,
+                LaneTurn::Sent => idle_lanes = 0,
+                LaneTurn::SentUntilFull => idle_lanes = LANES,
+                LaneTurn::NoRoom => return,
+            }
+            self.next_lane = (self.next_lane + 1) % LANES;
+        }
+    }
+
+    /// Adds the oldest unacknowledged piece, which may be all that the receiver lacks.
+    pub(super) fn pack_oldest(&mut self, packet: &mut Packet<'_>) {
+        if let Some(&number) = self.unacknowledged.keys().next() {
+            self.repeat(number, packet);
+        }
+    }
+
+    /// Adds a piece again, unless its message has expired. Returns false if it does not fit.
+    fn repeat(&mut self, number: u64, packet: &mut Packet<'_>) -> bool {
+        let piece = self.unacknowledged.get_mut(&number).expect("only unacknowledged pieces are repeated");
+        let key = piece.key;
+        let message = &self.messages[&key];
+        if message.deadline <= packet.now {
+            self.remove(key);
+            return true;
+        }
+
+        let index = u8::try_from(number - message.first).expect("the piece belongs to the message");
+        let fits = packet.push(&message.piece(number, index, packet.now));
+        if fits {
+            *piece = SentPiece { key, transmission: packet.transmission, is_repeated: true };
+            self.lost.remove(&number);
+        }
+        fits
+    }
+
+    /// Adds as many new pieces of one lane as fit.
+    fn pack_lane(&mut self, lane: usize, packet: &mut Packet<'_>) -> LaneTurn {
+        let mut turn = LaneTurn::Idle;
+        while let Some(&key) = self.lanes[lane].first() {
+            let message = &self.messages[&key];
+            if message.deadline <= packet.now {
+                self.remove(key);
+                continue;
+            }
+            if !self.fits_window(message, packet.floor) {
+                break;
+            }
+
+            let first = if message.sent == 0 { self.next_number } else { message.first };
+            let number = first + u64::from(message.sent);
+            if !packet.push(&message.piece(number, message.sent, packet.now)) {
+                return if turn == LaneTurn::Idle { LaneTurn::NoRoom } else { LaneTurn::SentUntilFull };
+            }
+
+            let message = self.messages.get_mut(&key).expect("the message was just read");
+            message.first = first;
+            message.sent += 1;
+            if message.sent == message.count() {
+                self.lanes[lane].pop_first();
+            }
+
+            self.next_number = self.next_number.max(first + u64::from(message.count()));
+            let piece = SentPiece { key, transmission: packet.transmission, is_repeated: false };
+            self.unacknowledged.insert(number, piece);
+            turn = LaneTurn::Sent;
+        }
+        turn
+    }
+
+    pub(super) fn check(&self) {
+        assert!(self.next_number - self.floor() <= PIECE_WINDOW, "open pieces are within the window");
+        assert!(
+            self.lost.iter().all(|number| self.unacknowledged.contains_key(number)),
+            "lost pieces are open"
+        );
+
+        let open: usize = self.messages.values().map(|sent| usize::from(sent.sent - sent.acknowledged)).sum();
+        assert_eq!(open, self.unacknowledged.len(), "each open piece belongs to a message");
+    }
+}
+
+/// What a lane has added to a frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LaneTurn {
+    Idle,
+    Sent,
+    SentUntilFull,
+    NoRoom,
+}

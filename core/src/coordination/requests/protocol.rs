@@ -1,0 +1,282 @@
+//! Connects the sender and the owner to each other, to the channels and to the queries.
+
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::budget;
+use super::channel::{Channels, Delivery, Process};
+use super::legacy::{self, QuerySlots};
+use super::message::{Body, Message, Outcome};
+use super::owner::{Arrival, Owner, Source};
+use super::routes::{Destination, Routes};
+use super::sender::{Sender, Transports};
+use crate::api::request::{RequestId, TakenRequest};
+use crate::base::deadlines::soonest;
+use crate::base::id::NodeId;
+use crate::base::limits::QUERY_TIME_MAX;
+use crate::base::time::Time;
+use crate::context::Ctx;
+use crate::error::Rejected;
+use crate::query::{Queries, RequestEvent};
+use crate::swim::Peers;
+use crate::wire::ChannelFrame;
+
+/// The shortest interval between reviews, each of which visits every request.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The other subsystems that requests use.
+#[derive(Debug)]
+pub(crate) struct Services<'a> {
+    pub(crate) peers: Peers<'a>,
+    pub(crate) routes: Routes<'a>,
+    pub(crate) queries: &'a mut Queries,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Protocol {
+    pub(super) sender: Sender,
+    pub(super) owner: Owner,
+    pub(super) channels: Channels,
+    slots: QuerySlots,
+    /// The boot number with which the open requests were sent and received.
+    boot: u64,
+    routes_version: u64,
+    pub(super) needs_review: bool,
+    next_review: Time,
+    /// Whether the current event is a tick, at whose end the channels send everything that is due.
+    pub(super) is_tick: bool,
+    pub(super) is_leaving: bool,
+}
+
+impl Protocol {
+    pub(super) fn new(boot: u64) -> Self {
+        Self {
+            sender: Sender::default(),
+            owner: Owner::default(),
+            channels: Channels::new(boot),
+            slots: QuerySlots::default(),
+            boot,
+            routes_version: 0,
+            needs_review: false,
+            next_review: Time::ZERO,
+            is_tick: false,
+            is_leaving: false,
+        }
+    }
+
+    pub(super) fn next_wake(&self) -> Option<Time> {
+        let review = self.needs_review.then_some(self.next_review);
+        let requests = soonest(self.sender.next_wake(), self.owner.next_wake());
+        soonest(requests, soonest(review, self.channels.next_wake()))
+    }
+
+    /// Returns whether a stop now would leave a request with an unknown outcome.
+    pub(super) fn is_busy(&self) -> bool {
+        self.sender.len() > 0 || !self.owner.is_empty() || self.channels.has_results()
+    }
+
+    pub(super) const fn split<'a>(&'a mut self, services: &Services<'a>) -> (&'a mut Sender, Transports<'a>) {
+        let Self { sender, owner, channels, slots, .. } = self;
+        (sender, Transports { local: owner, channels, slots, routes: services.routes, peers: services.peers })
+    }
+
+    pub(super) fn take(
+        &mut self,
+        destination: &Destination,
+        token: u64,
+        routes: Routes<'_>,
+        cx: &Ctx<'_>,
+    ) -> Option<TakenRequest> {
+        // Refuse before the work is done if the response would queue for long (rule J6).
+        let can_reply = |arrival: &Arrival| match arrival.source {
+            Source::Channel(sender) => self.channels.can_take_result(sender, arrival.timeout / 10, cx),
+            Source::Local | Source::Query(_) => true,
+        };
+        self.owner.take(destination, token, routes, can_reply, cx.now)
+    }
+
+    pub(super) fn on_frame(
+        &mut self,
+        from: NodeId,
+        frame: &ChannelFrame<'_>,
+        services: &Services<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        self.follow_boot(services, cx);
+        let Some((process, deliveries)) = self.channels.on_frame(from, frame, services.peers, cx) else {
+            return;
+        };
+        for delivery in deliveries {
+            self.on_delivery(process, &delivery, services, cx);
+        }
+    }
+
+    fn on_delivery(
+        &mut self,
+        from: Process,
+        delivery: &Delivery<'_>,
+        services: &Services<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        let Some((number, message)) = Message::decode(&delivery.bytes) else {
+            cx.stats.dropped_invalid += 1;
+            return;
+        };
+
+        let id = RequestId { sender: from.id, boot: from.boot, number };
+        let round_trip = self.channels.round_trip(from);
+        let deadline = delivery.deadline;
+        let arrival = |timeout| Arrival { id, source: Source::Channel(from), timeout, deadline, round_trip };
+
+        match message {
+            Message::Request { timeout, body } => {
+                self.owner.accept(arrival(timeout.min(QUERY_TIME_MAX)), body, services.routes, cx);
+            }
+            Message::TruncatedRequest => self.owner.outcomes.push((arrival(Duration::ZERO), Outcome::Full)),
+            Message::Result(outcome) if self.sender.awaits(number, from) => {
+                let (sender, mut via) = self.split(services);
+                sender.on_outcome(from.id, number, outcome, &mut via, cx);
+            }
+            Message::Result(_) => {}
+            Message::Cancel => self.owner.cancel(id),
+        }
+    }
+
+    /// Routes the requests and the outcomes that an event has produced, and handles the timers that are due.
+    pub(super) fn follow(&mut self, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
+        self.follow_boot(services, cx);
+        self.receive_queries(services, cx);
+        self.review_if_due(services, cx);
+
+        // An outcome can start another attempt, which can have an outcome or a timer that is due.
+        loop {
+            self.owner.expire(cx.now);
+            self.return_outcomes(services, cx);
+            let (sender, mut via) = self.split(services);
+            sender.on_due(&mut via, cx);
+            self.send_queries(services, cx);
+
+            let is_due =
+                soonest(self.sender.next_wake(), self.owner.next_wake()).is_some_and(|due| due <= cx.now);
+            if !is_due && self.owner.outcomes.is_empty() {
+                break;
+            }
+        }
+    }
+
+    /// Starts afresh if this node has taken a new boot number. A copy of the process may have sent or taken any
+    /// of the open requests (rule J4), and the other members number their pieces again.
+    fn follow_boot(&mut self, services: &Services<'_>, cx: &mut Ctx<'_>) {
+        let boot = services.peers.boot();
+        if core::mem::replace(&mut self.boot, boot) != boot {
+            self.abandon_all(services, cx);
+            self.channels = Channels::new(boot);
+        }
+    }
+
+    pub(super) fn flush(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.channels.batchable.clear();
+        self.channels.flush_prompt(peers, cx);
+        if core::mem::take(&mut self.is_tick) {
+            self.channels.flush_due(peers, cx);
+        }
+    }
+
+    fn review_if_due(&mut self, services: &Services<'_>, cx: &mut Ctx<'_>) {
+        let version = services.routes.version();
+        self.needs_review |= core::mem::replace(&mut self.routes_version, version) != version;
+        self.needs_review &= services.peers.is_running();
+        if !self.needs_review || cx.now < self.next_review {
+            return;
+        }
+        self.needs_review = false;
+        self.next_review = cx.now + REVIEW_INTERVAL;
+
+        let is_replaced = |process: Process| services.peers.boot_of(process.id) != Some(process.boot);
+        self.owner.review(services.routes, is_replaced, cx.now);
+        let (sender, mut via) = self.split(services);
+        sender.review(&mut via, cx);
+    }
+
+    fn return_outcomes(&mut self, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
+        for (Arrival { id, source, deadline, .. }, outcome) in core::mem::take(&mut self.owner.outcomes) {
+            let outcome = outcome.limited_to(budget::request_bytes_max(cx.config));
+            match source {
+                Source::Local => {
+                    let (sender, mut via) = self.split(services);
+                    sender.on_outcome(id.sender, id.number, outcome, &mut via, cx);
+                }
+                Source::Channel(to) => {
+                    let is_reply = outcome.follows_take();
+                    let bytes = Message::Result(outcome).encode(id.number);
+                    if is_reply {
+                        self.channels.send_reply(to, bytes, deadline, cx);
+                    } else {
+                        self.channels.send_refusal(to, bytes, deadline, cx);
+                    }
+                }
+                Source::Query(query) => {
+                    // An error means that the requester no longer waits.
+                    let _ = services.queries.respond(query, legacy::reply(outcome), services.peers, cx);
+                }
+            }
+        }
+    }
+
+    fn receive_queries(&mut self, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
+        for event in services.queries.take_request_events() {
+            let ended = match event {
+                RequestEvent::Received { query, payload, within } => {
+                    let arrival = legacy::arrival(query, within, services.peers, cx.now);
+                    match Body::decode(&payload) {
+                        Some(body) => self.owner.accept(arrival, body, services.routes, cx),
+                        None => self.owner.outcomes.push((arrival, Outcome::Moved)),
+                    }
+                    None
+                }
+                RequestEvent::Replied { query, reply } => self.slots.on_reply(query, reply),
+                RequestEvent::Ended { query, was_sent } => self.slots.on_ended(query, was_sent),
+            };
+
+            if let Some((owner, number, outcome)) = ended {
+                let (sender, mut via) = self.split(services);
+                sender.on_outcome(owner, number, outcome, &mut via, cx);
+            }
+        }
+    }
+
+    fn send_queries(&mut self, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
+        while services.queries.has_free_slot()
+            && let Some((owner, number)) = self.slots.pop()
+            && let Some(content) = self.sender.content(number)
+        {
+            if !self.slots.send((owner, number), content, services.queries, services.peers, cx) {
+                let (sender, mut via) = self.split(services);
+                sender.reroute(number, Some(owner), &mut via, cx);
+            }
+        }
+    }
+
+    pub(super) fn reject_unsent(&mut self, reason: &Rejected, services: &Services<'_>, cx: &mut Ctx<'_>) {
+        self.follow_boot(services, cx);
+        let (sender, mut via) = self.split(services);
+        sender.reject_unsent(reason, &mut via, cx);
+    }
+
+    /// Ends this node's requests as unknown, and drops those of other members without an outcome.
+    pub(super) fn abandon_all(&mut self, services: &Services<'_>, cx: &mut Ctx<'_>) {
+        let (sender, mut via) = self.split(services);
+        sender.abandon_all(&mut via, cx);
+
+        self.owner = Owner::default();
+        self.channels.clear();
+        self.needs_review = false;
+    }
+
+    pub(super) fn check(&self) {
+        self.sender.check();
+        self.owner.check();
+        self.channels.check();
+    }
+}

@@ -1,0 +1,9 @@
+//! The data layer: eventually consistent messages and state. It needs no majority.
+
+#[doc(alias = "anti-entropy")]
+pub mod broadcast;
+#[doc(alias("eventually consistent", "last write wins", "anti-entropy", "TTL"))]
+pub mod kv;
+pub(crate) mod query;
+#[doc(alias("member map", "eventually consistent"))]
+pub mod store;

@@ -1,0 +1,111 @@
+//! The KV store as a reconciliation table (rule D9).
+
+use alloc::vec::Vec;
+
+use super::entry::Entry;
+use super::requested::RequestedKeys;
+use super::table;
+use super::{Kv, Timer};
+use crate::base::id::NodeId;
+use crate::base::key::Key;
+use crate::context::Ctx;
+use crate::reconcile::Peer;
+use crate::swim::Peers;
+use crate::wire::{KvPurpose, Reconcile};
+
+/// An exchange that asks about this many ranges or keys may fetch much data.
+const LARGE_DIFFERENCE: usize = 8;
+
+impl Kv {
+    /// Handles an anti-entropy message about the KV store.
+    pub(crate) fn on_reconcile(
+        &mut self,
+        from: Peer,
+        message: &Reconcile<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        if !self.is_enabled {
+            cx.stats.ignored_unknown += 1;
+            return;
+        }
+        if cx.now < self.table_full_until || self.is_postponed(cx.now) {
+            return;
+        }
+
+        let requested = RequestedKeys::new(&self.table, self.audience(from.id, peers), |_| false);
+        let differences = self.comparison.on_message(&requested, from, message, cx);
+
+        // While acks are late, even a small difference is not worth fetching from several members.
+        if differences >= LARGE_DIFFERENCE || differences > 0 && cx.backoff > 1 {
+            self.partner.on_asked(from.id, cx.config.membership.probe_interval * cx.backoff, cx.now);
+        }
+
+        let writers = self.pack_compared(&requested.into_entries(), cx.now);
+        self.enqueue_repairs(from.id, writers, cx);
+    }
+
+    /// Updates the fingerprints of the keys that have been unchanged for long enough.
+    pub(super) fn on_debounce_due(&mut self, cx: &Ctx<'_>) {
+        while let Some(id) = self.comparison.pop_quiet(cx) {
+            self.update_fingerprint(id);
+        }
+        self.comparison.arm_debounce_timer(Timer::Debounce, &mut self.deadlines, cx);
+    }
+
+    /// Updates the anti-entropy fingerprint of a key. Tombstones that a peer with an older release cannot
+    /// retain are excluded.
+    pub(super) fn update_fingerprint(&mut self, id: NodeId) {
+        let is_excluded = |(key, entry): (&Key, &Entry)| self.table.is_old_tombstone(key, entry);
+        let sum = if self.has_legacy_peers && self.table.of_id(id).any(is_excluded) {
+            None
+        } else {
+            fingerprint_of(&self.table, id)
+        };
+        self.comparison.set(id, sum);
+    }
+
+    /// Checks whether any peer runs an older release. The check repeats as long as this node has more
+    /// tombstones than older releases retain (rule D10).
+    pub(super) fn check_legacy_peers(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+        let earlier: Vec<NodeId> = self.table.tombstones.earlier().map(table::id_of).collect();
+        if earlier.is_empty() {
+            return;
+        }
+
+        self.deadlines.arm(Timer::LegacyPeers, cx.now + cx.config.membership.probe_interval, cx.now);
+        let has_legacy_peers = peers.receivers().any(|id| peers.keeps_kv(id) && !peers.compares_recent(id));
+        if core::mem::replace(&mut self.has_legacy_peers, has_legacy_peers) != has_legacy_peers {
+            for id in earlier {
+                self.update_fingerprint(id);
+            }
+        }
+    }
+
+    /// Responds to a peer's stale values with the tombstones of their keys. Sends only the tombstones that
+    /// anti-entropy excludes (rule D10).
+    pub(super) fn send_excluded_tombstones(
+        &mut self,
+        to: NodeId,
+        stale_keys: Vec<Key>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        let is_excluded = |key: &Key| {
+            self.table.get(key.as_str()).is_some_and(|entry| self.table.is_old_tombstone(key, entry))
+        };
+        let deletes: Vec<NodeId> =
+            stale_keys.iter().filter(|key| is_excluded(key)).map(table::id_of).collect();
+
+        let audience = self.audience(to, peers);
+        let entries = deletes.into_iter().flat_map(|id| self.table.of_id(id));
+        let entries = entries.filter(|(_, entry)| audience.may_receive(entry));
+        let writers = self.pack(entries, KvPurpose::Repair { has_more: false }, cx.now);
+        self.enqueue_repairs(to, writers, cx);
+    }
+}
+
+/// Returns the anti-entropy fingerprint of the current entry of a key.
+pub(super) fn fingerprint_of(table: &table::Table, id: NodeId) -> Option<u64> {
+    table.of_id(id).map(|(key, entry)| entry.fingerprint(key)).reduce(u64::wrapping_add)
+}

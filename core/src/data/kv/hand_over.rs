@@ -1,0 +1,83 @@
+//! The handover of keys that only a leaving member may have (rule D15).
+//!
+//! Before it announces its leave, the member sends a peer the same request as in `initial_sync`. The peer
+//! fetches its missing entries, and finally confirms that the tables match. Two leaving members must not
+//! confirm each other, so only the member with the greater id confirms, and it leaves later.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Kv, Timer};
+use crate::api::action::Notice;
+use crate::base::id::NodeId;
+use crate::context::Ctx;
+use crate::swim::Peers;
+
+/// The state of a handover, in which a leaving member makes sure that a peer has all of its entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum HandOver {
+    Running,
+    Ended,
+}
+
+impl Kv {
+    /// Starts the handover. Returns whether the leave must wait for it.
+    pub(crate) fn hand_over(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) -> bool {
+        // Even without a handover, the store must take no further keys while the leave has other work.
+        self.hand_over = Some(HandOver::Ended);
+
+        let may_have_peers = self.supports_sync && peers.is_running() && peers.may_publish().is_ok();
+        if self.table.len() == 0 || !may_have_peers || !self.may_have_only_copy() {
+            return false;
+        }
+        if peers.receivers().any(|id| peers.keeps_kv(id) && !peers.compares_recent(id)) {
+            // Do not wait, because peers with older releases cannot confirm a handover. They get only the
+            // writes that were broadcast.
+            return false;
+        }
+
+        self.hand_over = Some(HandOver::Running);
+        self.start_sync_requests(peers, cx);
+        true
+    }
+
+    /// Whether this member may have the only copy of an entry. False if it is still syncing and has written
+    /// nothing, because all its entries then come from peers or from its disk.
+    fn may_have_only_copy(&self) -> bool {
+        self.completeness.is_complete() || self.has_written
+    }
+
+    pub(crate) const fn is_handing_over(&self) -> bool {
+        self.hand_over.is_some()
+    }
+
+    /// Whether this member may confirm a peer's handover. If this member is leaving too, it confirms only
+    /// peers with a lower id, so that two leaving members never rely on each other. After its own handover, it
+    /// would pass their keys on to nobody.
+    pub(super) fn may_confirm(&self, to: NodeId) -> bool {
+        self.hand_over.is_none_or(|hand_over| hand_over == HandOver::Running && to < self.me)
+    }
+
+    /// Finishes the handover, and notifies the application if no member has confirmed it.
+    pub(super) fn end_hand_over(&mut self, is_confirmed: bool, cx: &mut Ctx<'_>) {
+        if self.hand_over != Some(HandOver::Running) {
+            return;
+        }
+
+        self.hand_over = Some(HandOver::Ended);
+        self.deadlines.cancel(Timer::SyncRequest);
+        let keys = self.table.len() - self.table.tombstone_count();
+        if !is_confirmed && keys > 0 {
+            cx.out.notify(Notice::KvNotHandedOver { keys });
+        }
+    }
+
+    pub(crate) fn has_handed_over(&self) -> bool {
+        self.hand_over == Some(HandOver::Ended)
+    }
+
+    /// Stops waiting for a confirmation, because the leave is announced now.
+    pub(crate) fn close_hand_over(&mut self, cx: &mut Ctx<'_>) {
+        self.end_hand_over(false, cx);
+        self.hand_over = None;
+    }
+}

@@ -1,0 +1,345 @@
+//! The initial sync, which determines when a member has all KV keys (rule D12).
+//!
+//! A member that has just started compares its table with those of other members. Unlike any other
+//! comparison, this one covers the whole table, including recently changed keys.
+//!
+//! ```text
+//! new member ── Compare: fingerprints of its whole table ─► synced member
+//!     ◄── the missing entries; the request is then repeated ───┤
+//!     ◄── Compare without a grant: fingerprints of the same parts
+//! ```
+//!
+//! The sync is complete once every part has matched in at least one response. Under continuous writes all
+//! parts rarely match at the same time, because some writes are always in flight.
+
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::compare::fingerprint_of;
+use super::requested::RequestedKeys;
+use super::{Kv, Timer};
+use crate::base::deadlines::Deadlines;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::config::Config;
+use crate::context::Ctx;
+use crate::reconcile::{Exchange, KV_RECENT, Peer};
+use crate::swim::Peers;
+use crate::wire::{Compare, KvPurpose, Reconcile, SUB_RANGES};
+
+/// The number of probe intervals after which the initial sync times out.
+const TIMEOUT_PERIODS: u32 = 10;
+
+/// The longest time that a member without peers waits to be contacted.
+const WAIT_WITHOUT_PEERS_MAX: Duration = Duration::from_secs(12);
+/// After the first contact with a peer, the initial sync gets at least this many probe intervals before it
+/// times out.
+const PERIODS_AFTER_CONTACT: u32 = 3;
+
+/// Returns how long a member that starts without peers waits to be contacted. The wait depends on
+/// `heal_interval`, at which an existing cluster contacts its Down members, with 10 % jitter (rule D16).
+pub(super) fn wait_without_peers(config: &Config) -> Duration {
+    WAIT_WITHOUT_PEERS_MAX.min(config.membership.heal_interval * 6 / 5)
+}
+
+/// A synced member identifies itself by granting this credit (byte budget) in its `Compare` response. No item
+/// fits in the budget, so the exchange ends there.
+const CREDIT_SYNCED: u32 = 0;
+/// A member that is still syncing identifies itself by granting this credit (byte budget) in its `Compare`
+/// response.
+const CREDIT_SYNCING: u32 = 1;
+
+/// The progress of the initial sync, as far as this node can determine it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Completeness {
+    /// The node is not running.
+    Stopped,
+    /// The node is running, and has not contacted another member yet.
+    NoContact,
+    /// The node may be missing keys. Older releases do not answer sync requests, so a matching root hash from
+    /// such a peer also completes the sync, if the peer is synced. A match counts only after the time
+    /// `comparable`, when anti-entropy covers all earlier writes. The relay delivers later writes.
+    Syncing {
+        comparable: Time,
+    },
+    Complete,
+}
+
+impl Completeness {
+    /// Returns the state after the first contact, and the time at which the sync times out.
+    pub(super) fn after_first_contact(config: &Config, now: Time) -> (Self, Time) {
+        let comparable = now + config.broadcast.quiet_after * 2;
+        (
+            Self::Syncing { comparable },
+            comparable.max(now + config.membership.probe_interval * TIMEOUT_PERIODS),
+        )
+    }
+
+    pub(super) const fn is_complete(self) -> bool {
+        matches!(self, Self::Complete)
+    }
+
+    /// Whether the sync may now complete by matching the table of a synced member that runs an older release.
+    pub(super) fn may_complete(self, now: Time) -> bool {
+        matches!(self, Self::Syncing { comparable } if now >= comparable)
+    }
+}
+
+/// The sync request of a member that has just started, and the state of its exchange.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct SyncRequest {
+    exchange: Exchange,
+    /// The preferred receiver of the next request, usually the member that last sent new entries.
+    next: Option<Peer>,
+    /// The fingerprints in the last request, and its time.
+    last_request: Option<([u64; SUB_RANGES], Time)>,
+    /// One bit for each key range that is equal here and on a synced peer. All bits are cleared when this
+    /// node finds that it was missing an entry.
+    matched: u16,
+    /// The time of the last message from a synced member that supports the initial sync.
+    synced_peer_at: Option<Time>,
+    /// The delay before the next request, if the response has no new entries.
+    retry_delay: Duration,
+}
+
+impl SyncRequest {
+    pub(super) const fn new() -> Self {
+        let exchange = Exchange::new(KV_RECENT);
+        Self {
+            exchange,
+            next: None,
+            last_request: None,
+            matched: 0,
+            synced_peer_at: None,
+            retry_delay: Duration::ZERO,
+        }
+    }
+}
+
+impl Kv {
+    /// Resets the progress, and sends the first request.
+    pub(super) fn start_sync_requests(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let exchange = self.sync_request.exchange.clone();
+        self.sync_request = SyncRequest { exchange, ..SyncRequest::new() };
+        self.sync_request.retry_delay = cx.config.membership.reconcile_interval;
+        self.send_sync_request(peers, cx);
+    }
+
+    /// Sends a sync request, and schedules a retry with backoff.
+    pub(super) fn send_sync_request(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if cx.now < self.table_full_until {
+            // The table has no room for the entries of a response.
+            return self.deadlines.arm(Timer::SyncRequest, self.table_full_until, cx.now);
+        }
+        if self.postponement.is_for_repair(cx.now) && !self.is_handing_over() {
+            return self.deadlines.arm(
+                Timer::SyncRequest,
+                cx.now + cx.config.membership.reconcile_interval,
+                cx.now,
+            );
+        }
+
+        let next = self.sync_request.next.take().filter(|peer| peers.compares_recent(peer.id));
+        let peer = next.or_else(|| peers.random_peer(&mut self.rng, |id| peers.compares_recent(id)));
+        if peer.is_none() && self.is_handing_over() {
+            return self.end_hand_over(false, cx);
+        }
+
+        if let Some(peer) = peer {
+            let Self { comparison, sync_request, table, .. } = self;
+            let parts = comparison.with_recent(
+                |id| fingerprint_of(table, id),
+                |tree, _| sync_request.exchange.begin(tree, peer, cx),
+            );
+            sync_request.last_request = Some((parts, cx.now));
+        }
+
+        self.deadlines.arm(Timer::SyncRequest, cx.now + self.sync_request.retry_delay, cx.now);
+        self.sync_request.retry_delay =
+            (self.sync_request.retry_delay * 2).min(cx.config.membership.probe_interval);
+    }
+
+    /// Records that a synced member is available, unless withheld entries could keep the tables different.
+    fn note_synced_peer(&mut self, id: NodeId, peers: Peers<'_>, now: Time) {
+        if self.can_converge_with(id, peers) {
+            self.sync_request.synced_peer_at = Some(now);
+        }
+    }
+
+    /// Handles a ping or an ack from a synced member by sending it a request, unless a request is
+    /// outstanding.
+    pub(super) fn on_synced_peer(&mut self, from: Peer, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let interval = cx.config.membership.reconcile_interval;
+        self.note_synced_peer(from.id, peers, cx.now);
+
+        // Do not switch peers while a response is arriving. Only its sender knows which entries are already
+        // queued.
+        let is_served = self.postponement.is_for_repair(cx.now) || self.sync_request.next.is_some();
+        if !is_served && self.sync_request.last_request.is_none_or(|(_, at)| cx.now.since(at) >= interval) {
+            self.sync_request.next = Some(from);
+            self.send_sync_request(peers, cx);
+        }
+    }
+
+    /// Schedules another request to a member that has sent new entries. The request waits for the end of the
+    /// response, or entries in flight would be sent twice.
+    pub(super) fn schedule_sync_request(
+        &mut self,
+        from: NodeId,
+        purpose: KvPurpose,
+        peers: Peers<'_>,
+        cx: &Ctx<'_>,
+    ) {
+        if peers.compares_recent(from) {
+            self.sync_request.next = peers.receiver(from).map(|addr| Peer { id: from, addr });
+            self.sync_request.retry_delay = cx.config.membership.reconcile_interval;
+
+            // Requested entries postpone the next request, but new writes do not. A steady stream of writes
+            // would postpone it forever.
+            let arm = if purpose == KvPurpose::Fresh { Deadlines::arm_by } else { Deadlines::arm };
+
+            // Only the last payload of a response sets `has_more`. The link is idle after it, so send the
+            // next request sooner.
+            let is_last = purpose == KvPurpose::Repair { has_more: true };
+            let retry_delay = cx.config.membership.reconcile_interval / if is_last { 64 } else { 4 };
+            arm(&mut self.deadlines, Timer::SyncRequest, cx.now + retry_delay, cx.now);
+        }
+    }
+
+    /// Handles a message of a sync exchange, which also covers recently changed keys.
+    pub(crate) fn on_sync_message(
+        &mut self,
+        from: Peer,
+        message: &Reconcile<'_>,
+        has_queued_response: bool,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        if !self.supports_sync {
+            cx.stats.ignored_unknown += 1;
+            return;
+        }
+        if let Reconcile::Compare(response @ Compare { credit: CREDIT_SYNCED | CREDIT_SYNCING, .. }) = message
+        {
+            return self.on_range_fingerprints(from.id, response, peers, cx);
+        }
+        if cx.now < self.table_full_until {
+            return;
+        }
+
+        let is_request = matches!(message, Reconcile::Compare(compare) if compare.parts().is_some());
+        let should_confirm = is_request && self.may_confirm(from.id);
+        let credit = if self.completeness.is_complete() { CREDIT_SYNCED } else { CREDIT_SYNCING };
+        let audience = self.audience(from.id, peers);
+        let requested = self.comparison.with_recent(
+            |id| fingerprint_of(&self.table, id),
+            |tree, recent| {
+                let requested = RequestedKeys::new(&self.table, audience, |id| recent.has(id));
+                self.sync_request.exchange.on_message(tree, &requested, from, message, cx);
+                if should_confirm {
+                    self.sync_request.exchange.send_summary(tree, from, credit, cx);
+                }
+                requested.into_entries()
+            },
+        );
+
+        if !requested.is_empty() && self.is_handing_over() {
+            self.sync_request.retry_delay = cx.config.membership.reconcile_interval;
+            self.deadlines.arm(Timer::SyncRequest, cx.now + self.sync_request.retry_delay, cx.now);
+        }
+
+        // Send no entries while an earlier response is queued. The comparison above still had to run, because
+        // a leaving peer needs it to hand over its keys (rule C17).
+        if has_queued_response {
+            return;
+        }
+
+        let mut writers = self.pack_compared(&requested, cx.now);
+        writers.extend(self.pack_recent(&requested, cx.now));
+        self.enqueue_repairs(from.id, writers, cx);
+    }
+
+    /// Records the key ranges in which the responder's table matches the last request. Once all ranges have
+    /// matched, the initial sync or handover is complete. For the initial sync, only a synced responder
+    /// counts.
+    fn on_range_fingerprints(
+        &mut self,
+        from: NodeId,
+        response: &Compare<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        let is_complete = response.credit == CREDIT_SYNCED;
+        let Some((local, _)) = self.sync_request.last_request else { return };
+        let Some(remote) = response.parts() else { return };
+        if !is_complete && !self.is_handing_over() {
+            return;
+        }
+
+        if is_complete {
+            self.note_synced_peer(from, peers, cx.now);
+        }
+        let matched = local.iter().zip(remote).enumerate().filter(|(_, (local, remote))| *local == remote);
+        self.sync_request.matched |= matched.fold(0, |all, (index, _)| all | 1 << index);
+
+        if self.sync_request.matched != u16::MAX {
+            // The peer is responding, so reset the backoff.
+            self.sync_request.retry_delay = cx.config.membership.reconcile_interval;
+        } else if self.is_handing_over() {
+            self.end_hand_over(true, cx);
+        } else {
+            self.become_complete();
+        }
+    }
+
+    pub(super) fn become_complete(&mut self) {
+        self.completeness = Completeness::Complete;
+        self.sync_request.last_request = None;
+        self.deadlines.cancel(Timer::Complete);
+        self.deadlines.cancel(Timer::SyncRequest);
+        self.must_notify_synced = true;
+    }
+
+    /// Forgets which key ranges have matched, because a peer has sent an older entry that this node lacked.
+    pub(super) const fn reset_matched_ranges(&mut self) {
+        self.sync_request.matched = 0;
+    }
+
+    /// Leaves time for the initial sync if the first contact comes just before the timeout (rule D16).
+    pub(crate) fn on_first_contact(&mut self, cx: &Ctx<'_>) {
+        if let (Completeness::Syncing { .. }, Some(due)) =
+            (self.completeness, self.deadlines.at(Timer::Complete))
+        {
+            let synced = cx.now + cx.config.membership.probe_interval * PERIODS_AFTER_CONTACT;
+            self.deadlines.arm(Timer::Complete, due.max(synced), cx.now);
+        }
+    }
+
+    /// Completes the initial sync on timeout, although no peer has confirmed the table. Keeps waiting if
+    /// entries were missing recently, a synced member is still available, or the keys may be withheld.
+    pub(super) fn on_sync_timeout(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+        if self.awaits_first_contact() {
+            // `try_start_sync` checks again at the end of each event.
+            return;
+        }
+        if peers.others() == 0 && cx.now < self.waits_for_peer_until {
+            return self.deadlines.arm(Timer::Complete, self.waits_for_peer_until, cx.now);
+        }
+
+        // A member that withholds keys counts as synced, which also leaves time for the transfer afterwards.
+        if self.awaits_withheld(peers) {
+            self.sync_request.synced_peer_at = Some(cx.now);
+        }
+
+        let timeout = cx.config.membership.probe_interval * TIMEOUT_PERIODS;
+        let has_synced_peer = self.sync_request.synced_peer_at.is_some_and(|at| cx.now.since(at) < timeout);
+        let was_missing_entries = self.comparison.sync.next_wake().is_some() || self.continuation.is_some();
+        if has_synced_peer || was_missing_entries {
+            let retry_at = cx.now + cx.config.membership.probe_interval;
+            self.deadlines.arm(Timer::Complete, retry_at, cx.now);
+        } else {
+            self.become_complete();
+        }
+    }
+}

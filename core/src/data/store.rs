@@ -1,0 +1,557 @@
+//! Member maps: each member owns a key-value map, which is replicated to all other members.
+//!
+//! Replication is eventually consistent. Write to this node's map with
+//! [`Command::Write`](crate::Command::Write), and read all maps with [`Node::store`](crate::Node::store). For
+//! keys that outlive their writer, see the [KV store](crate::kv). The protocol is based on Scuttlebutt (van
+//! Renesse et al., LADIS 2008) and is specified in part D of `bruit::guides::rules`.
+//!
+//! ```text
+//! write ─► local map ─► segment ─► relay to all ─► extends the replica ─► visible, and reported to watchers
+//!                                       │                    ▲
+//!                                       └─ lost, too early ──┤
+//!         map versions differ ─► pull ─► segments ───────────┘
+//! ```
+//!
+//! Each write increments the map's version. A segment contains all changes between two versions, so a replica
+//! that applies a segment on top of its current version misses nothing. Only the owner discards tombstones.
+//! It does so by raising the map's *floor*, the version up to which tombstones are purged. The floor
+//! replicates with the map, so a deleted key never reappears.
+//!
+//! # Source layout
+//!
+//! Files: `map` (one map at one version), `replica` (a copy, and partly received updates), `frontiers` (which
+//! maps differ), `pulls` (what to request), `local` (commands and the local map), `withheld` (restored entries
+//! that may belong to another cluster), `read` (public views).
+
+mod entries;
+mod frontiers;
+mod local;
+mod map;
+mod pulls;
+mod read;
+mod replica;
+#[cfg(test)]
+mod tests;
+mod withheld;
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::action::Notice;
+use crate::api::boot::Boot;
+use crate::base::changes::Changes;
+use crate::base::deadlines::{Deadlines, soonest};
+use crate::base::id::{NodeId, Slot};
+use crate::base::key::Key;
+use crate::base::rng::{Rng, Stream};
+use crate::base::time::Time;
+use crate::broadcast::StorePayload;
+use crate::config::Config;
+use crate::context::Ctx;
+use crate::error::{ConfigError, Misbehavior};
+use crate::reconcile::{Comparison, FRONTIERS, Peer};
+use crate::swim::Peers;
+use crate::wire::{Position, Scuttle, Segment, StoreWrite};
+use local::LocalMap;
+use map::Map;
+use pulls::Pulls;
+use replica::{ApplyResult, Replica};
+use withheld::Withheld;
+
+pub use crate::base::changes::{Cursor, Resync};
+pub use read::{Change, Holding, Maps, Revision, Snapshot, Usage, Value};
+
+/// The maximum size of the response to one pull request, for all requested maps together.
+const RESPONSE_BYTES_MAX: usize = 48 * 1_024;
+/// The minimum share of one map in a response.
+const SHARE_BYTES_MIN: usize = 1_024;
+/// The map of a member's previous process is dropped after this time, unless the new process replaces it.
+const STALE_MAP_RETENTION: Duration = Duration::from_secs(30);
+/// No correct member reaches this timestamp, so a segment that contains it is rejected (rule D6).
+const TIMESTAMP_END: u64 = 1 << 62;
+/// The Lamport clock adopts received timestamps up to this value. It is far below [`TIMESTAMP_END`], so that
+/// local writes stay valid after a forged timestamp.
+const ADOPTED_TIMESTAMP_MAX: u64 = 1 << 61;
+/// Above [`ADOPTED_TIMESTAMP_MAX`], one segment advances the Lamport clock by at most this much.
+const TIMESTAMP_STEP_MAX: u64 = 1 << 24;
+
+/// The timers of the member maps. Timers that are due together fire in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum Timer {
+    /// New local writes must be sent.
+    Flush,
+    /// Missing versions must be requested.
+    Pull,
+    /// A map has been unchanged for long enough that anti-entropy compares its version.
+    Debounce,
+    /// A value in the given member's map expires.
+    Expiry(NodeId),
+    /// The map that the given member wrote before its restart is dropped.
+    StaleMap(NodeId),
+    /// Tombstones in the local map may be purged.
+    Purge,
+    /// The local map must be written to disk.
+    Persist,
+    /// The entries that other members withhold must be requested.
+    Withheld,
+}
+
+/// The member maps of one node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Store {
+    me: NodeId,
+    /// The replicas of all maps, including the local map.
+    maps: BTreeMap<NodeId, Replica>,
+    /// The secret key for the hash tables of all maps.
+    secret: u64,
+    local: LocalMap,
+    /// Set while the local roster is unverified (rule E17).
+    withheld: Option<Withheld>,
+    /// The highest Lamport timestamp that was generated or received.
+    stamp: u64,
+    comparison: Comparison,
+    pulls: Pulls,
+    changes: Changes<(NodeId, Key)>,
+    /// Whether a map or its owner has changed epoch. The application is then notified even if no key has
+    /// changed, because the map may have become current or outdated.
+    has_new_epoch: bool,
+    keeps_departed_maps: bool,
+    /// The encoded map changes (segments) that wait to be passed to the broadcast relay.
+    outgoing: VecDeque<StorePayload>,
+    deadlines: Deadlines<Timer>,
+    rng: Rng,
+}
+
+impl Store {
+    pub(crate) fn new(boot: &Boot, epoch: u64, config: &Config) -> Self {
+        let mut rng = Rng::new(boot.seed, Stream::Store);
+        Self {
+            me: boot.id,
+            maps: BTreeMap::new(),
+            secret: rng.next_u64(),
+            local: LocalMap::new(epoch),
+            withheld: None,
+            stamp: 0,
+            comparison: Comparison::new(FRONTIERS),
+            pulls: Pulls::default(),
+            changes: Changes::new(rng.next_u64()),
+            has_new_epoch: false,
+            keeps_departed_maps: config.store.keep_left,
+            outgoing: VecDeque::new(),
+            deadlines: Deadlines::new(),
+            rng,
+        }
+    }
+
+    /// Restores the map that an earlier process has persisted.
+    pub(crate) fn restore_slots(&mut self, boot: &Boot) -> Result<(), ConfigError> {
+        if let Some((slot, bytes)) = boot.restored.iter().find(|(slot, _)| *slot == Slot::Map) {
+            self.restore(bytes).ok_or(ConfigError::Restored { slot: *slot })?;
+        }
+        if boot.restored.iter().any(|(slot, _)| *slot == Slot::Roster) {
+            self.withhold();
+        }
+        Ok(())
+    }
+
+    /// Reseeds the random number generator.
+    pub(crate) fn on_seed(&mut self, seed: [u8; 32]) {
+        self.rng = Rng::new(seed, Stream::Store);
+    }
+
+    /// Returns the root fingerprint of the map versions.
+    pub(crate) const fn root(&self) -> u64 {
+        self.comparison.root()
+    }
+
+    pub(crate) fn next_wake(&self) -> Option<Time> {
+        soonest(self.deadlines.next(), self.comparison.sync.next_wake())
+    }
+
+    /// Whether the store is idle until [`next_wake`](Self::next_wake), provided that all replicas match.
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.has_outgoing() && !self.has_changes() && self.comparison.sync.is_idle()
+    }
+
+    /// Whether the application has changes to be notified of.
+    pub(crate) fn has_changes(&self) -> bool {
+        self.changes.has_unreported() || self.has_new_epoch
+    }
+
+    /// Whether the unreported changes may affect a key with this prefix.
+    pub(crate) fn has_changes_under(&self, prefix: &str) -> bool {
+        self.has_new_epoch
+            || self.changes.may_have_unreported(|(_, key)| key.as_bytes().starts_with(prefix.as_bytes()))
+    }
+
+    /// Notifies the application of changes. Called at most once per event.
+    pub(crate) fn notify_changes(&mut self, cx: &mut Ctx<'_>) {
+        self.changes.mark_reported();
+        self.has_new_epoch = false;
+        cx.out.notify(Notice::StoreChanged);
+    }
+
+    /// Whether there are unsent writes or payloads.
+    pub(crate) fn has_outgoing(&self) -> bool {
+        self.has_unsent() || !self.outgoing.is_empty()
+    }
+
+    /// Removes and returns the next payload for the relay.
+    pub(crate) fn pop_outgoing(&mut self) -> Option<StorePayload> {
+        self.outgoing.pop_front()
+    }
+
+    /// Runs the timers that are due. `lateness` is the current delay of this node's send queues.
+    pub(crate) fn on_tick(&mut self, lateness: Duration, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.comparison.on_tick(|| peers.random_peer(&mut self.rng, |_| true), cx);
+
+        while let Some(timer) = self.deadlines.pop_due(cx.now) {
+            match timer {
+                // `flush` sends the writes at the end of each event.
+                Timer::Flush => {}
+                Timer::Pull => self.pull(lateness, peers, cx),
+                Timer::Debounce => self.on_debounce_due(peers, cx),
+                Timer::Expiry(owner) => self.on_expiry(owner, cx),
+                Timer::StaleMap(owner) => self.on_stale_map_due(owner, peers, cx),
+                Timer::Purge => self.purge(cx),
+                Timer::Persist => self.persist(cx),
+                Timer::Withheld => self.on_withheld_due(peers, cx),
+            }
+        }
+    }
+
+    pub(crate) fn on_message(
+        &mut self,
+        from: Peer,
+        message: &Scuttle<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        if !peers.is_running() {
+            cx.stats.dropped_stopped += 1;
+            return;
+        }
+
+        match message {
+            Scuttle::Frontiers(frontiers) => {
+                for frontier in frontiers.iter() {
+                    self.on_frontier(from, frontier, peers, cx);
+                }
+            }
+            Scuttle::Pull(pull) => {
+                let positions: Vec<Position> = pull.iter().collect();
+                self.serve(from, &positions, peers, cx);
+            }
+        }
+    }
+
+    /// Returns the epoch in a member's record. The member's map is accepted only if it has this epoch.
+    /// Returns `None` if no map of the member is accepted (rule D2).
+    fn epoch_of(&self, owner: NodeId, peers: Peers<'_>) -> Option<u64> {
+        if owner == self.me {
+            return Some(self.local.epoch);
+        }
+        if !self.keeps_departed_maps && peers.has_left(owner) {
+            return None;
+        }
+        peers.store_epoch_of(owner)
+    }
+
+    /// Applies a received segment: the entries of a map between two versions (rule D2).
+    pub(crate) fn on_segment(
+        &mut self,
+        from: NodeId,
+        id: StoreWrite,
+        bytes: &[u8],
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        let StoreWrite { owner, epoch, .. } = id;
+        let withheld = bytes.strip_prefix(&Segment::WITHHELD_PREFIX);
+        let segment = match Segment::read(withheld.unwrap_or(bytes)) {
+            Ok(segment) => segment,
+            Err(error) => return cx.stats.count_undecodable(error),
+        };
+        if owner == self.me || self.epoch_of(owner, peers) != Some(epoch) {
+            return;
+        }
+
+        let stamp_max = segment.parts().map(|part| part.stamp).max().unwrap_or(0);
+        if stamp_max >= TIMESTAMP_END {
+            return cx.stats.count_misbehavior(Misbehavior::Stamp);
+        }
+        let followed_max = ADOPTED_TIMESTAMP_MAX.max(self.stamp.saturating_add(TIMESTAMP_STEP_MAX));
+        self.stamp = self.stamp.max(stamp_max.min(followed_max));
+
+        if withheld.is_some() {
+            return self.on_withheld_segment(id, &segment, peers, cx);
+        }
+
+        let was_requested = self.pulls.has_request(owner);
+        match self.apply(owner, epoch, &segment, cx.now, cx) {
+            ApplyResult::Known => {}
+            ApplyResult::Gap => {
+                let wait = cx.config.broadcast.request_delay;
+                self.pulls.schedule(owner, (epoch, segment.until), from, wait, cx);
+                if let Some(replica) = self.maps.get_mut(&owner) {
+                    replica.buffer(epoch, segment.from, bytes, cx.now);
+                }
+            }
+            ApplyResult::Part | ApplyResult::Complete(_) => {
+                self.apply_buffered(owner, epoch, cx);
+                self.pulls.schedule(owner, (epoch, segment.until), from, Duration::ZERO, cx);
+                self.pulls.on_part(owner, from, cx);
+            }
+        }
+
+        if let Some(replica) = self.maps.get_mut(&owner) {
+            replica.record_writer(peers.process(owner));
+            self.pulls.on_version(owner, (replica.map.epoch, replica.map.version));
+        }
+
+        if was_requested && !self.pulls.has(owner) {
+            // Other members may have missed the same writes, so update the fingerprint now and schedule
+            // another exchange.
+            self.update_fingerprint(owner, peers);
+            self.comparison.sync.on_difference_found(cx);
+        }
+        self.arm_pull(cx);
+    }
+
+    fn apply(
+        &mut self,
+        owner: NodeId,
+        epoch: u64,
+        segment: &Segment<'_>,
+        received_at: Time,
+        cx: &mut Ctx<'_>,
+    ) -> ApplyResult {
+        let replica = self.maps.entry(owner).or_insert_with(|| Replica::new(Map::new(0, self.secret)));
+        if replica.bytes() > cx.config.store.quota_bytes as usize * 3 {
+            // A correct owner never exceeds three times the quota. That leaves room for the visible map, and
+            // for an incoming map that changed during its transfer.
+            replica.abandon();
+            cx.stats.count_misbehavior(Misbehavior::Oversized);
+            return ApplyResult::Known;
+        }
+
+        let before = replica.map.epoch;
+        let result = replica.apply(epoch, segment, received_at, cx.now);
+        self.has_new_epoch |= replica.map.epoch != before;
+        if let ApplyResult::Complete(changed) = &result {
+            self.on_changed(owner, changed, cx);
+        }
+        result
+    }
+
+    /// Applies the buffered out-of-order segments that now follow without a gap.
+    fn apply_buffered(&mut self, owner: NodeId, epoch: u64, cx: &mut Ctx<'_>) {
+        while let Some((bytes, received_at)) =
+            self.maps.get_mut(&owner).and_then(|replica| replica.pop_buffered(epoch))
+        {
+            if let Ok(segment) = Segment::read(&bytes) {
+                self.apply(owner, epoch, &segment, received_at, cx);
+            }
+        }
+    }
+
+    /// Records that a map has a new version, in which these keys have changed.
+    fn on_changed(&mut self, owner: NodeId, keys: &[Key], cx: &Ctx<'_>) {
+        for key in keys {
+            self.changes.push((owner, key.clone()));
+        }
+        if self.comparison.touch(owner, cx.now) {
+            self.comparison.arm_debounce_timer(Timer::Debounce, &mut self.deadlines, cx);
+        }
+        if let Some(at) = self.maps.get(&owner).and_then(|replica| replica.map.next_expiry()) {
+            self.deadlines.arm(Timer::Expiry(owner), at, cx.now);
+        }
+    }
+
+    /// Hides expired values, and deletes those in the local map (rule D5).
+    fn on_expiry(&mut self, owner: NodeId, cx: &Ctx<'_>) {
+        let Some(replica) = self.maps.get_mut(&owner) else { return };
+        let expired: Vec<Key> = core::iter::from_fn(|| replica.map.pop_expired(cx.now)).collect();
+        if owner == self.me {
+            self.delete(&expired, cx);
+        } else {
+            for key in expired {
+                self.changes.push((owner, key));
+            }
+        }
+
+        if let Some(at) = self.maps.get(&owner).and_then(|replica| replica.map.next_expiry()) {
+            self.deadlines.arm(Timer::Expiry(owner), at, cx.now);
+        }
+    }
+
+    fn arm_pull(&mut self, cx: &Ctx<'_>) {
+        if let Some(at) = self.pulls.next() {
+            self.deadlines.arm_by(Timer::Pull, at, cx.now);
+        }
+    }
+
+    fn pull(&mut self, lateness: Duration, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let Self { maps, pulls, rng, .. } = self;
+        for owner in pulls.give_up() {
+            if let Some(replica) = maps.get_mut(&owner) {
+                replica.abandon();
+            }
+        }
+
+        let position = |owner, epoch| maps.get(&owner).map_or((0, 0), |replica| replica.position(epoch));
+        pulls.on_due(lateness, position, rng, peers, cx);
+        self.arm_pull(cx);
+    }
+
+    /// Responds to a pull. Each requested map gets an equal share of the response.
+    fn serve(&mut self, to: Peer, positions: &[Position], peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let share = (RESPONSE_BYTES_MAX / positions.len().max(1)).max(SHARE_BYTES_MIN);
+        for &Position { owner, epoch, floor, from } in positions {
+            if from == Position::WITHHELD && (owner, epoch) == (self.me, self.local.epoch) {
+                self.serve_withheld(to.id, floor, share, peers, cx);
+                continue;
+            }
+
+            let Some(replica) = self.maps.get(&owner).filter(|replica| replica.map.epoch == epoch) else {
+                continue;
+            };
+            let map = &replica.map;
+            if map.version <= from || map.version == 0 {
+                continue;
+            }
+
+            // Tombstones up to version `map.floor` are purged, so a reader that may have missed them must
+            // start from the beginning (rule D1).
+            let from = if from >= map.floor || floor == map.floor { from } else { 0 };
+            let bytes = map.encode_segment(from, share, cx.now);
+            let id = StoreWrite::for_content(owner, epoch, self.rng.next_u64(), &bytes);
+            self.outgoing.push_back(StorePayload { id, to: Some(to.id), bytes });
+            cx.stats.maps_served += 1;
+        }
+    }
+
+    /// Handles a member's new epoch: schedules the removal of its outdated map, and updates the map's
+    /// fingerprint.
+    pub(crate) fn on_member_epoch(&mut self, id: NodeId, peers: Peers<'_>, cx: &Ctx<'_>) {
+        if id == self.me {
+            return;
+        }
+
+        let Some(replica) = self.maps.get_mut(&id) else { return };
+        replica.record_writer(peers.process(id));
+        self.has_new_epoch = true;
+
+        if peers.store_epoch_of(id).is_some_and(|epoch| epoch > replica.map.epoch)
+            && replica.stale_until.is_none()
+        {
+            let until = cx.now + STALE_MAP_RETENTION;
+            replica.stale_until = Some(until);
+            self.deadlines.arm(Timer::StaleMap(id), until, cx.now);
+        }
+        self.update_fingerprint(id, peers);
+    }
+
+    /// Drops the map of a previous process if the current process has published no map (rule D4).
+    fn on_stale_map_due(&mut self, owner: NodeId, peers: Peers<'_>, cx: &Ctx<'_>) {
+        let Some(replica) = self.maps.get(&owner).filter(|replica| replica.stale_until.is_some()) else {
+            return;
+        };
+        let epoch = peers.store_epoch_of(owner);
+        if replica.has_staged(epoch) && self.pulls.has(owner) {
+            self.deadlines.arm(Timer::StaleMap(owner), cx.now + STALE_MAP_RETENTION, cx.now);
+        } else if epoch != Some(replica.map.epoch) {
+            self.forget(owner);
+        }
+    }
+
+    /// Drops the map of a member that has left, unless the settings keep it.
+    pub(crate) fn on_member_left(&mut self, id: NodeId) {
+        if id != self.me && !self.keeps_departed_maps {
+            self.forget(id);
+        }
+    }
+
+    /// Handles a member that is no longer live, whose map may now be hidden from readers.
+    pub(crate) fn on_member_gone(&mut self, id: NodeId, peers: Peers<'_>) {
+        self.comparison.sync.forget(id);
+        if !peers.is_visible(id) {
+            self.mark_all_changed(id);
+        }
+    }
+
+    /// Whether another member has a newer version of some map than this node.
+    pub(crate) fn is_missing_maps(&self) -> bool {
+        self.pulls.len() > 0
+    }
+
+    pub(crate) fn on_member_returned(&mut self, cx: &Ctx<'_>) {
+        self.comparison.sync.on_member_returned(cx);
+    }
+
+    /// Drops the map of a member whose record has expired.
+    pub(crate) fn on_member_expired(&mut self, id: NodeId) {
+        if id != self.me {
+            self.forget(id);
+        }
+    }
+
+    /// Reports all keys of a member as changed, because its map has become visible or hidden.
+    pub(crate) fn mark_all_changed(&mut self, owner: NodeId) {
+        let keys = self.maps.get(&owner).into_iter().flat_map(|replica| replica.map.range(""));
+        for (key, _) in keys {
+            self.changes.push((owner, key.into()));
+        }
+    }
+
+    fn forget(&mut self, owner: NodeId) {
+        self.mark_all_changed(owner);
+        if self.maps.remove(&owner).is_none() {
+            return;
+        }
+
+        self.comparison.set(owner, None);
+        self.pulls.forget(owner);
+        self.deadlines.cancel(Timer::Expiry(owner));
+        self.deadlines.cancel(Timer::StaleMap(owner));
+    }
+
+    pub(crate) fn on_started(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+        self.comparison.sync.start(cx);
+        self.update_fingerprint(self.me, peers);
+        self.arm_local_timers(cx);
+        self.arm_withheld(cx);
+
+        // Stopping the node clears the timers, so a rejoin must arm them again.
+        self.comparison.arm_debounce_timer(Timer::Debounce, &mut self.deadlines, cx);
+        for (owner, replica) in &self.maps {
+            let expiry = replica.map.next_expiry().map(|at| (Timer::Expiry(*owner), at));
+            let stale_map = replica.stale_until.map(|at| (Timer::StaleMap(*owner), at));
+            let due = expiry.into_iter().chain(stale_map);
+            for (timer, at) in due {
+                self.deadlines.arm_by(timer, at, cx.now);
+            }
+        }
+    }
+
+    /// Stops the store when the node stops. The maps stay readable.
+    pub(crate) fn on_stopped(&mut self, cx: &mut Ctx<'_>) {
+        self.persist(cx);
+        self.comparison.sync.stop();
+        self.pulls.clear();
+        self.outgoing.clear();
+        self.deadlines.clear();
+    }
+
+    pub(crate) fn check(&self) {
+        for replica in self.maps.values() {
+            replica.map.check();
+        }
+        self.comparison.recent_changes().check();
+        assert!(self.comparison.len() <= self.maps.len(), "only maps that are held are compared");
+        assert!(self.outgoing.is_empty(), "all payloads were passed to the relay");
+    }
+}

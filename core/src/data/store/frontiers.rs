@@ -1,0 +1,88 @@
+//! Anti-entropy for the map versions (`Frontier` on the wire) of all members (rule D2).
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::replica::Replica;
+use super::{Store, Timer};
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::context::{Ctx, Signal};
+use crate::link::DatagramWriter;
+use crate::reconcile::{Peer, PushResult, Table};
+use crate::swim::Peers;
+use crate::wire::{Frontier, Frontiers, Reconcile};
+
+impl Store {
+    /// Compares the local root hash of the map versions with the one in a member's ping or ack.
+    pub(crate) fn on_root_hash(&mut self, from: Peer, root: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let config = cx.config;
+        let peer = || peers.receiver(from.id).map(|_| from);
+        self.comparison.on_root_hash(from.id, root, peer, || peers.spread_time(config), cx);
+    }
+
+    /// Handles an anti-entropy message about map versions.
+    pub(crate) fn on_reconcile(&mut self, from: Peer, message: &Reconcile<'_>, cx: &mut Ctx<'_>) {
+        self.comparison.on_message(&self.maps, from, message, cx);
+    }
+
+    /// Updates the fingerprints of the maps that have been unchanged for long enough.
+    pub(super) fn on_debounce_due(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+        while let Some(owner) = self.comparison.pop_quiet(cx) {
+            self.update_fingerprint(owner, peers);
+        }
+        self.comparison.arm_debounce_timer(Timer::Debounce, &mut self.deadlines, cx);
+    }
+
+    /// Updates the fingerprint of a map. Only maps of their owner's current epoch are compared (rule D2).
+    pub(super) fn update_fingerprint(&mut self, owner: NodeId, peers: Peers<'_>) {
+        let epoch = self.epoch_of(owner, peers);
+        let map = self.maps.get(&owner).map(|replica| &replica.map);
+        let map = map.filter(|map| Some(map.epoch) == epoch && map.version > 0);
+        self.comparison.set(owner, map.map(|map| map.fingerprint(owner)));
+    }
+
+    /// Handles the version that a peer reports for its replica of a map.
+    pub(super) fn on_frontier(&mut self, from: Peer, frontier: Frontier, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let Frontier { owner, epoch, version, sum } = frontier;
+        if owner == self.me {
+            return self.on_local_frontier(frontier, peers, cx);
+        }
+        if self.epoch_of(owner, peers) != Some(epoch) {
+            return;
+        }
+
+        let local_map = self.maps.get(&owner).map(|replica| &replica.map).filter(|map| map.epoch == epoch);
+        let local_version = local_map.map_or(0, |map| map.version);
+        if version > local_version {
+            self.pulls.schedule(owner, (epoch, version), from.id, Duration::ZERO, cx);
+            self.arm_pull(cx);
+            self.comparison.sync.on_difference_found(cx);
+        } else if local_map.is_some_and(|map| map.version == version && map.sum() != sum) {
+            // Two processes with the owner's id wrote different contents under this version. The owner
+            // resolves the conflict by moving to a new epoch.
+            cx.stats.maps_divided += 1;
+        }
+    }
+
+    /// Detects that a peer's replica of this member's map has writes that this process did not make (rule
+    /// A1).
+    fn on_local_frontier(&self, frontier: Frontier, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let local_map = self.maps.get(&self.me).map(|replica| &replica.map);
+        let (version, sum) = local_map.map_or((0, 0), |map| (map.version, map.sum()));
+        let is_foreign = frontier.version > version || (frontier.version == version && frontier.sum != sum);
+        if frontier.epoch >= self.local.epoch && is_foreign && peers.is_running() {
+            cx.signals.push(Signal::EpochUsed(frontier.epoch));
+        }
+    }
+}
+
+impl Table for BTreeMap<NodeId, Replica> {
+    fn push_item(&self, id: NodeId, _: Time, datagram: &mut DatagramWriter<'_>) -> PushResult {
+        let Some(replica) = self.get(&id) else { return PushResult::Empty };
+        let mut bytes = Vec::new();
+        replica.map.frontier(id).put(&mut bytes);
+        if datagram.push(&Frontiers::of(&bytes).into()) { PushResult::Packed } else { PushResult::TooLong }
+    }
+}

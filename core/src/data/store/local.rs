@@ -1,0 +1,278 @@
+//! The local member map: applying, sending and persisting the application's writes.
+
+use alloc::collections::VecDeque;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::entries::Entry;
+use super::map::Map;
+use super::replica::Replica;
+use super::{Store, TIMESTAMP_END, Timer};
+use crate::api::command::{Answer, Unchanged, Write};
+use crate::base::id::{Slot, Version};
+use crate::base::key::{ENTRY_BYTES, Key};
+use crate::base::limits::{KEY_BYTES_MAX, WRITE_BYTES_MAX};
+use crate::base::time::Time;
+use crate::broadcast::{DeliveryProgress, StorePayload, WritePacer};
+use crate::context::Ctx;
+use crate::error::Rejected;
+use crate::swim::Peers;
+use crate::wire::{Segment, StoreWrite};
+
+/// The target size of one batch of new writes (a segment) that is sent to all members.
+const SEGMENT_BYTES: usize = 16 * 1_024;
+/// The maximum number of keys deleted in one map version, because all changes of a version must fit in one
+/// message.
+const DELETES_PER_VERSION_MAX: usize = WRITE_BYTES_MAX / (KEY_BYTES_MAX + ENTRY_BYTES);
+
+/// The state of the local map, apart from its contents.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct LocalMap {
+    /// The epoch in which this process writes.
+    pub(super) epoch: u64,
+    /// The version up to which the map was sent to all members, and whether there is more.
+    sent: u64,
+    pub(super) unsent: bool,
+    pace: WritePacer,
+    /// Past versions with their times, oldest first. They show which tombstones are older than the grace
+    /// period.
+    history: VecDeque<(Time, u64)>,
+    /// The serial of the latest write to disk.
+    serial: u64,
+    /// The version that was last written to disk.
+    pub(super) written: u64,
+    /// The highest timestamp on the disk. Entries up to it were restored.
+    restored_stamp: u64,
+}
+
+impl LocalMap {
+    pub(super) fn new(epoch: u64) -> Self {
+        Self {
+            epoch,
+            sent: 0,
+            unsent: false,
+            pace: WritePacer::default(),
+            history: VecDeque::new(),
+            serial: 0,
+            written: 0,
+            restored_stamp: 0,
+        }
+    }
+}
+
+impl Store {
+    /// Writes atomically to the local map (rule D8).
+    pub(crate) fn write(
+        &mut self,
+        writes: &[Write],
+        unchanged: Unchanged,
+        peers: Peers<'_>,
+        cx: &Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
+        peers.may_write()?;
+
+        let Self { me, maps, local, secret, stamp, .. } = self;
+        let map = &mut maps.entry(*me).or_insert_with(|| Replica::new(Map::new(local.epoch, *secret))).map;
+        let live = |key: &str| map.get(key).filter(|entry| entry.live(cx.now).is_some());
+        let version = |key: &str| Some(Version { epoch: map.epoch, number: live(key)?.version });
+        let mut last = Write::last_per_key(writes, version)?;
+
+        // Deleting an absent key has no effect.
+        last.retain(|key, write| write.value.is_some() || live(key).is_some());
+        if unchanged == Unchanged::Skip {
+            // Never skip the rewrite of a restored value. It would still count as restored, and be deleted if
+            // the disk turns out to belong to another cluster (rule E17).
+            let written = |key: &str| live(key).filter(|entry| entry.stamp > local.restored_stamp);
+            let current =
+                |key: &str| written(key).and_then(|entry| Some((entry.live(cx.now)?, entry.expires_at)));
+            last.retain(|key, write| write.value.is_none() || !write.is_no_op(current(key)));
+        }
+
+        let replaced = last.keys().filter_map(|key| Some(map.get(key)?.bytes(key.as_bytes())));
+        let after = map.bytes() + Write::check_total_size(last.values().copied())? - replaced.sum::<usize>();
+        Write::check_quota(map.bytes(), after, cx.config.store.quota_bytes as usize)?;
+
+        if !last.is_empty() {
+            *stamp += 1;
+            map.version += 1;
+        }
+        let number = map.version;
+        let mut changed = Vec::new();
+        for (key, write) in last {
+            let expires_at = write.ttl.map_or(Time::MAX, |ttl| cx.now + ttl);
+            let value = write.value.as_deref().map(Into::into);
+            let key = Key::from(key);
+            changed.push(key.clone());
+            map.set(key, Entry { version: number, stamp: *stamp, value, expires_at });
+        }
+
+        if !changed.is_empty() {
+            self.stop_withholding(&changed);
+            self.on_local_change(&changed, cx);
+        }
+        Ok(Answer::Written(Version { epoch: self.local.epoch, number }))
+    }
+
+    pub(super) fn on_local_change(&mut self, keys: &[Key], cx: &Ctx<'_>) {
+        self.local.unsent = true;
+        self.on_changed(self.me, keys, cx);
+        self.arm_local_timers(cx);
+    }
+
+    /// Deletes local keys, such as those whose values have expired (rule D5).
+    pub(super) fn delete(&mut self, keys: &[Key], cx: &Ctx<'_>) {
+        if keys.is_empty() {
+            return;
+        }
+
+        let Some(replica) = self.maps.get_mut(&self.me) else { return };
+        let map = &mut replica.map;
+        for chunk in keys.chunks(DELETES_PER_VERSION_MAX) {
+            self.stamp += 1;
+            map.version += 1;
+            for key in chunk {
+                let entry =
+                    Entry { version: map.version, stamp: self.stamp, value: None, expires_at: Time::MAX };
+                map.set(key.clone(), entry);
+            }
+        }
+        self.on_local_change(keys, cx);
+    }
+
+    /// Sets the timers that a change to the local map requires.
+    pub(super) fn arm_local_timers(&mut self, cx: &Ctx<'_>) {
+        let Some(replica) = self.maps.get(&self.me) else { return };
+        let settings = &cx.config.store;
+        if settings.persist_after > Duration::ZERO && self.local.written != replica.map.version {
+            self.deadlines.arm_by(Timer::Persist, cx.now + settings.persist_after, cx.now);
+        }
+        if replica.map.has_tombstones() {
+            self.deadlines.arm_by(Timer::Purge, cx.now + settings.grace / 2, cx.now);
+        }
+        if let Some(at) = replica.map.next_expiry() {
+            self.deadlines.arm_by(Timer::Expiry(self.me), at, cx.now);
+        }
+    }
+
+    /// Sends new writes to all members at a sustainable [pace](WritePacer::allows). Called at the end of each
+    /// event (rule D3).
+    pub(crate) fn flush(&mut self, flow: DeliveryProgress, peers: Peers<'_>, cx: &Ctx<'_>) {
+        let Some(replica) = self.maps.get(&self.me) else { return };
+        if !self.has_unsent() || peers.may_publish().is_err() {
+            return;
+        }
+        if peers.receivers().next().is_none() {
+            // A member that joins later gets the changes through anti-entropy.
+            self.local.sent = replica.map.version;
+            self.local.unsent = false;
+            return;
+        }
+
+        if self.local.pace.allows(flow, cx.now) {
+            let bytes = replica.map.encode_segment(self.local.sent, SEGMENT_BYTES, cx.now);
+            self.local.sent = Segment::read(&bytes).expect("the segment was just encoded").to;
+            self.local.unsent = self.local.sent < replica.map.version;
+            let id = StoreWrite::for_content(self.me, self.local.epoch, self.rng.next_u64(), &bytes);
+            self.outgoing.push_back(StorePayload { id, to: None, bytes });
+        }
+        if self.local.unsent {
+            self.deadlines.arm_by(Timer::Flush, self.local.pace.next(flow, cx.now), cx.now);
+        }
+    }
+
+    /// Whether there are unsent writes.
+    pub(super) const fn has_unsent(&self) -> bool {
+        self.local.unsent
+    }
+
+    /// Switches to a new epoch, in which the whole map is sent again.
+    pub(crate) fn on_new_epoch(&mut self, epoch: u64, peers: Peers<'_>, cx: &Ctx<'_>) {
+        self.local.epoch = epoch;
+        self.local.sent = 0;
+        if let Some(replica) = self.maps.get_mut(&self.me) {
+            replica.map.use_epoch(epoch);
+            self.local.unsent = replica.map.version > 0;
+            self.update_fingerprint(self.me, peers);
+            self.arm_local_timers(cx);
+        }
+    }
+
+    /// Purges the tombstones that are older than the grace period. A purge increments the version, so that
+    /// all replicas at one version have the same tombstones (rule D1).
+    pub(super) fn purge(&mut self, cx: &Ctx<'_>) {
+        let Some(replica) = self.maps.get_mut(&self.me) else { return };
+        let map = &mut replica.map;
+        let history = &mut self.local.history;
+        history.push_back((cx.now, map.version));
+
+        let mut floor = 0;
+        while let Some((_, version)) =
+            history.front().filter(|(at, _)| cx.now.since(*at) >= cx.config.store.grace)
+        {
+            floor = *version;
+            history.pop_front();
+        }
+
+        if map.has_tombstones_up_to(floor) {
+            map.version += 1;
+            map.raise_floor(floor);
+            self.on_local_change(&[], cx);
+        }
+        self.arm_local_timers(cx);
+    }
+
+    /// Writes the local map to disk, if it has changed.
+    pub(crate) fn persist(&mut self, cx: &mut Ctx<'_>) {
+        let Some(replica) = self.maps.get(&self.me) else { return };
+        let map = &replica.map;
+        if cx.config.store.persist_after == Duration::ZERO || self.local.written == map.version {
+            return;
+        }
+        self.write_map(cx);
+    }
+
+    /// Writes the local map to disk, and returns the serial number of the write.
+    pub(super) fn write_map(&mut self, cx: &mut Ctx<'_>) -> Option<u64> {
+        let map = &self.maps.get(&self.me)?.map;
+        self.local.written = map.version;
+        self.local.serial += 1;
+        cx.out.store(Slot::Map, self.local.serial, &map.encode_all(cx.now));
+        Some(self.local.serial)
+    }
+
+    /// Restores an earlier process's entries as the first writes of this process (rule D7). Returns `None` if
+    /// the bytes are invalid.
+    pub(super) fn restore(&mut self, bytes: &[u8]) -> Option<()> {
+        let segment = Segment::read(bytes).ok()?;
+        let mut map = Map::new(self.local.epoch, self.secret);
+        for part in segment.parts() {
+            if part.stamp >= TIMESTAMP_END {
+                return None;
+            }
+            self.stamp = self.stamp.max(part.stamp);
+
+            // The downtime is unknown, so values with a TTL are dropped (rule D5).
+            if part.life.is_some() {
+                continue;
+            }
+
+            let Some(value) = part.value else { continue };
+            map.version += 1;
+            let entry = Entry {
+                version: map.version,
+                stamp: part.stamp,
+                value: Some(value.into()),
+                expires_at: Time::MAX,
+            };
+            map.set(part.key.into(), entry);
+        }
+
+        self.local.written = map.version;
+        self.local.unsent = map.version > 0;
+        self.local.restored_stamp = self.stamp;
+        self.maps.insert(self.me, Replica::new(map));
+        Some(())
+    }
+}

@@ -1,0 +1,196 @@
+//! Requests the missing versions of other members' maps. All maps are requested together, so a map with
+//! megabytes of changes does not delay the others (rule D3).
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::id::NodeId;
+use crate::base::rng::Rng;
+use crate::base::time::Time;
+use crate::context::Ctx;
+use crate::swim::Peers;
+use crate::wire::{Position, Pull};
+
+/// The maximum number of maps that one [`Pull`] requests, so that it fits the minimum MTU.
+const POSITIONS_MAX: usize = 32;
+/// After this many unanswered requests, a map is not pulled until a peer announces it again.
+const ATTEMPTS_MAX: u8 = 20;
+/// The cap on the send queue delay that is used to postpone requests.
+const LATENESS_MAX: Duration = Duration::from_secs(30);
+
+/// The missing part of one map.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct MissingVersions {
+    epoch: u64,
+    /// The highest version that is known to exist.
+    version: u64,
+    /// A member that has this version, and the receiver of the last request.
+    source: Option<NodeId>,
+    requested_from: Option<NodeId>,
+    /// The start of the current wait: when the missing versions were last noticed, requested, or partly
+    /// received without a request. `None` after a response.
+    since: Option<Time>,
+    due: Time,
+    attempts: u8,
+}
+
+/// The missing parts of all maps.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Pulls {
+    missing: BTreeMap<NodeId, MissingVersions>,
+}
+
+impl Pulls {
+    /// Returns the number of incomplete maps.
+    pub(super) fn len(&self) -> usize {
+        self.missing.len()
+    }
+
+    /// Records that `source` has a newer version, and schedules a request after `wait`. An outstanding
+    /// request still gets its full `request_timeout`.
+    pub(super) fn schedule(
+        &mut self,
+        owner: NodeId,
+        (epoch, version): (u64, u64),
+        source: NodeId,
+        wait: Duration,
+        cx: &Ctx<'_>,
+    ) {
+        let due = cx.now + wait;
+        let since = Some(cx.now);
+        let new = MissingVersions {
+            epoch,
+            version,
+            source: Some(source),
+            requested_from: None,
+            since,
+            due,
+            attempts: 0,
+        };
+        let missing = self.missing.entry(owner).or_insert_with(|| new.clone());
+        if (epoch, version) > (missing.epoch, missing.version) {
+            missing.epoch = epoch;
+            missing.version = version;
+            missing.source = Some(source);
+        }
+        missing.source = missing.source.or(Some(source));
+
+        let requested_at = if missing.attempts > 0 { missing.since } else { None };
+        let timeout_at =
+            requested_at.map_or(due, |requested_at| requested_at + cx.config.broadcast.request_timeout);
+        missing.due = missing.due.min(due.max(timeout_at));
+    }
+
+    /// Stops pulling a map if its replica has reached the highest known version.
+    pub(super) fn on_version(&mut self, owner: NodeId, version: (u64, u64)) {
+        if self.missing.get(&owner).is_some_and(|missing| version >= (missing.epoch, missing.version)) {
+            self.missing.remove(&owner);
+        }
+    }
+
+    /// Records that part of a map has arrived. If this node requested the part, it requests the next one
+    /// immediately. Otherwise it waits, because more parts may be on their way.
+    pub(super) fn on_part(&mut self, owner: NodeId, from: NodeId, cx: &Ctx<'_>) {
+        let Some(missing) = self.missing.get_mut(&owner) else { return };
+        let is_response = missing.requested_from == Some(from);
+        let wait = if is_response { Duration::ZERO } else { cx.config.broadcast.request_delay };
+        missing.attempts = 0;
+        missing.since = (!is_response).then_some(cx.now);
+        missing.due = cx.now + wait;
+        missing.source = Some(from);
+    }
+
+    /// Whether this map is being pulled.
+    pub(super) fn has(&self, owner: NodeId) -> bool {
+        self.missing.contains_key(&owner)
+    }
+
+    /// Whether a request for this map is outstanding.
+    pub(super) fn has_request(&self, owner: NodeId) -> bool {
+        self.missing.get(&owner).is_some_and(|missing| missing.attempts > 0)
+    }
+
+    pub(super) fn forget(&mut self, owner: NodeId) {
+        self.missing.remove(&owner);
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.missing.clear();
+    }
+
+    /// Removes and returns the maps whose requests have all failed. Their announced versions may be forged.
+    pub(super) fn give_up(&mut self) -> Vec<NodeId> {
+        let given_up = self.missing.iter().filter(|(_, missing)| missing.attempts >= ATTEMPTS_MAX);
+        let given_up: Vec<NodeId> = given_up.map(|(owner, _)| *owner).collect();
+        for owner in &given_up {
+            self.missing.remove(owner);
+        }
+        given_up
+    }
+
+    /// Returns the time of the next request.
+    pub(super) fn next(&self) -> Option<Time> {
+        self.missing.values().map(|missing| missing.due).min()
+    }
+
+    /// Sends the requests that are due. `position` returns two versions of a replica: the one up to which
+    /// tombstones are purged, and the last one received.
+    ///
+    /// `lateness` is the delay of this node's send queues. In an overloaded cluster, missing segments are
+    /// merely delayed, and requests would add to the load. A request therefore waits for twice that delay.
+    pub(super) fn on_due(
+        &mut self,
+        lateness: Duration,
+        position: impl Fn(NodeId, u64) -> (u64, u64),
+        rng: &mut Rng,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        let mut requests: BTreeMap<NodeId, Vec<Position>> = BTreeMap::new();
+        let overload_delay = lateness.min(LATENESS_MAX) * 2;
+        let timeout = cx.config.broadcast.request_timeout;
+
+        for (owner, missing) in self.missing.iter_mut().filter(|(_, missing)| missing.due <= cx.now) {
+            if missing.since.is_some_and(|since| cx.now.since(since) < overload_delay) {
+                missing.due = cx.now + timeout;
+                continue;
+            }
+
+            let source = missing.source.filter(|source| peers.receiver(*source).is_some());
+            let mut chosen = Vec::new();
+            if source.is_none() {
+                peers.choose(1, rng, &mut chosen, |_| true);
+            }
+
+            missing.source = None;
+            missing.since = Some(cx.now);
+            missing.due = cx.now + timeout * (1 << missing.attempts.min(3));
+            missing.attempts += 1;
+
+            let Some(to) = source.or(chosen.pop()) else { continue };
+            missing.requested_from = Some(to);
+            let (floor, from) = position(*owner, missing.epoch);
+            requests.entry(to).or_default().push(Position {
+                owner: *owner,
+                epoch: missing.epoch,
+                floor,
+                from,
+            });
+        }
+
+        for (to, positions) in requests {
+            let Some(addr) = peers.receiver(to) else { continue };
+            for chunk in positions.chunks(POSITIONS_MAX) {
+                let mut bytes = Vec::new();
+                for position in chunk {
+                    position.put(&mut bytes);
+                }
+                cx.send_direct(addr, to, &Pull::of(&bytes).into());
+                cx.stats.maps_pulled += chunk.len() as u64;
+            }
+        }
+    }
+}

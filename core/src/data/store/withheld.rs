@@ -1,0 +1,233 @@
+//! Restored entries that may belong to another cluster (rule E17).
+//!
+//! While the local roster is unverified, these entries have the version 0. Readers see them, but
+//! they are no part of the map's segments or checksum, so new writes replicate as usual. Members of the same
+//! origin request the entries from the owner, and never pass them on.
+//!
+//! ```text
+//! disk ─► withheld ─┬─ the roster is verified ─────► reissued with new versions
+//!                   └─ another origin replaces it ─► removed, below a new floor
+//! ```
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::entries::Entry;
+use super::map::Map;
+use super::replica::{ApplyResult, Replica};
+use super::{Store, Timer};
+use crate::api::roster_ref::RosterRef;
+use crate::base::id::NodeId;
+use crate::base::key::Key;
+use crate::broadcast::StorePayload;
+use crate::context::Ctx;
+use crate::error::Misbehavior;
+use crate::swim::Peers;
+use crate::wire::{Position, Pull, Segment, StoreWrite};
+
+/// The number of owners that are asked in each probe interval. Each completed response causes another request.
+const REQUESTS_PER_INTERVAL: usize = 4;
+
+/// The state of the member maps while the local roster is unverified.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Withheld {
+    roster_ref: RosterRef,
+    /// The withheld entries of the local map, numbered for a transfer in parts. `None` if the disk had no map.
+    local: Option<Map>,
+    /// The partly received entries of other owners.
+    incoming: BTreeMap<NodeId, Replica>,
+}
+
+impl Store {
+    /// Withholds the restored map.
+    pub(super) fn withhold(&mut self) {
+        let local = self.maps.get_mut(&self.me).map(|replica| {
+            let restored = core::mem::replace(&mut replica.map, Map::new(self.local.epoch, self.secret));
+            replica.add_withheld(&restored);
+            restored
+        });
+
+        self.local.written = 0;
+        self.local.unsent = false;
+        self.withheld = Some(Withheld { roster_ref: RosterRef::NONE, local, incoming: BTreeMap::new() });
+    }
+
+    /// Handles new writes of these keys, which replace their withheld entries.
+    pub(super) fn stop_withholding(&mut self, keys: &[Key]) {
+        if let Some(Withheld { local: Some(local), .. }) = &mut self.withheld {
+            for key in keys {
+                local.remove(key);
+            }
+        }
+    }
+
+    /// Returns the number of withheld values in the local map.
+    pub(crate) fn withheld_count(&self) -> usize {
+        self.withheld.as_ref().and_then(|withheld| withheld.local.as_ref()).map_or(0, Map::len)
+    }
+
+    /// Publishes the restored entries once the local roster is verified.
+    pub(crate) fn follow_roster(&mut self, roster_ref: RosterRef, cx: &Ctx<'_>) {
+        let Some(withheld) = &mut self.withheld else { return };
+        withheld.roster_ref = roster_ref;
+
+        if roster_ref.is_verified
+            && let Some(restored) = self.end_withholding()
+        {
+            self.reissue(&restored, cx);
+        }
+    }
+
+    /// Returns the withheld entries of the local map, if the disk had a map.
+    fn end_withholding(&mut self) -> Option<Map> {
+        self.deadlines.cancel(Timer::Withheld);
+        self.withheld.take()?.local
+    }
+
+    /// Gives the restored entries new versions. They keep their timestamps (rule D7).
+    fn reissue(&mut self, restored: &Map, cx: &Ctx<'_>) {
+        let Some(Replica { map, .. }) = self.maps.get_mut(&self.me).filter(|_| restored.len() > 0) else {
+            return;
+        };
+
+        let is_stored = self.local.written == map.version;
+        for (key, entry) in restored.by_version() {
+            map.version += 1;
+            map.set(key.clone(), Entry { version: map.version, ..entry.clone() });
+        }
+        if is_stored {
+            self.local.written = map.version;
+        }
+
+        // This does not change the values that local readers see.
+        self.on_local_change(&[], cx);
+    }
+
+    /// Removes the withheld entries of all maps, because they belong to another cluster. Returns the serial
+    /// of the write that replaces the map on the disk, if there was one.
+    pub(crate) fn discard_withheld(&mut self, cx: &mut Ctx<'_>) -> Option<u64> {
+        for (owner, replica) in &mut self.maps {
+            for key in replica.map.remove_withheld() {
+                self.changes.push((*owner, key));
+            }
+        }
+        self.end_withholding()?;
+
+        // A replica below the floor is replaced as a whole, which removes its withheld entries (rule D1).
+        let map = &mut self.maps.get_mut(&self.me)?.map;
+        map.version += 1;
+        map.raise_floor(map.version);
+
+        self.on_local_change(&[], cx);
+        self.write_map(cx)
+    }
+
+    pub(super) fn arm_withheld(&mut self, cx: &Ctx<'_>) {
+        if self.withheld.is_some() {
+            self.deadlines.arm(Timer::Withheld, cx.now + cx.config.membership.probe_interval, cx.now);
+        }
+    }
+
+    pub(super) fn on_withheld_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if let Some(withheld) = &mut self.withheld {
+            withheld.incoming.retain(|owner, _| peers.receiver(*owner).is_some());
+        }
+        self.request_missing_withheld(REQUESTS_PER_INTERVAL, peers, cx);
+        self.arm_withheld(cx);
+    }
+
+    /// Asks up to `count` random members of this origin for withheld entries that this node is missing.
+    fn request_missing_withheld(&mut self, count: usize, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let Some(withheld) = &self.withheld else { return };
+        let is_missing = |owner| {
+            let received = self.maps.get(&owner).and_then(|replica| replica.map.withheld_epoch);
+            peers.roster_ref(owner).shares_withheld_with(withheld.roster_ref)
+                && received != peers.store_epoch_of(owner)
+        };
+
+        let mut owners = Vec::new();
+        peers.choose(count, &mut self.rng, &mut owners, is_missing);
+        for owner in owners {
+            withheld.request(owner, peers, cx);
+        }
+    }
+
+    /// Responds to a request for the withheld entries after the number `from`, with about `limit` bytes.
+    pub(super) fn serve_withheld(
+        &mut self,
+        to: NodeId,
+        from: u64,
+        limit: usize,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        let Some(Withheld { roster_ref, local, .. }) = &self.withheld else { return };
+        if !roster_ref.shares_withheld_with(peers.roster_ref(to)) {
+            return;
+        }
+
+        let segment = match local {
+            Some(map) if map.version > from => map.encode_segment(from, limit, cx.now),
+            // An empty response stops the requests.
+            _ => Map::new(0, self.secret).encode_all(cx.now),
+        };
+        let bytes = [&Segment::WITHHELD_PREFIX[..], &segment].concat();
+        let id = StoreWrite::for_content(self.me, self.local.epoch, self.rng.next_u64(), &bytes);
+        self.outgoing.push_back(StorePayload { id, to: Some(to), bytes });
+        cx.stats.maps_served += 1;
+    }
+
+    /// Handles a part of an owner's withheld entries. They become visible atomically (rule D4).
+    pub(super) fn on_withheld_segment(
+        &mut self,
+        id: StoreWrite,
+        segment: &Segment<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        let StoreWrite { owner, epoch, .. } = id;
+        let is_known = self.maps.get(&owner).is_some_and(|replica| replica.map.withheld_epoch == Some(epoch));
+        let Some(withheld) = &mut self.withheld else { return };
+        if is_known || !peers.accepts_withheld(id, withheld.roster_ref) {
+            return;
+        }
+
+        let empty = || Replica::new(Map::new(0, self.secret));
+        let incoming = withheld.incoming.entry(owner).or_insert_with(empty);
+        if incoming.bytes() > cx.config.store.quota_bytes as usize * 3 {
+            incoming.abandon();
+            return cx.stats.count_misbehavior(Misbehavior::Oversized);
+        }
+
+        match incoming.apply(epoch, segment, cx.now, cx.now) {
+            ApplyResult::Known | ApplyResult::Gap => {}
+            ApplyResult::Part => withheld.request(owner, peers, cx),
+            ApplyResult::Complete(_) => {
+                let replica = self.maps.entry(owner).or_insert_with(empty);
+                let before = replica.map.epoch;
+                let changed = replica.add_withheld(&incoming.map);
+                replica.record_writer(peers.process(owner));
+                self.has_new_epoch |= replica.map.epoch != before;
+                withheld.incoming.remove(&owner);
+
+                self.on_changed(owner, &changed, cx);
+                self.request_missing_withheld(1, peers, cx);
+            }
+        }
+    }
+}
+
+impl Withheld {
+    /// Requests the next part of an owner's withheld entries.
+    fn request(&self, owner: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let Some((addr, epoch)) = peers.receiver(owner).zip(peers.store_epoch_of(owner)) else { return };
+        let (_, received) = self.incoming.get(&owner).map_or((0, 0), |incoming| incoming.position(epoch));
+
+        let mut bytes = Vec::new();
+        Position { owner, epoch, floor: received, from: Position::WITHHELD }.put(&mut bytes);
+        cx.send(addr, owner, &Pull::of(&bytes).into());
+        cx.stats.maps_pulled += 1;
+    }
+}

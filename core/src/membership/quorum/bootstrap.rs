@@ -1,0 +1,321 @@
+//! Creates the first roster of a cluster from a list of voters that is configured on every host (rule E17).
+//!
+//! The first running voter in the list creates the roster. If no roster appears, the other voters take over,
+//! one at a time.
+
+use alloc::collections::BTreeMap;
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Evidence, Quorum, Roster, RosterChange, Timer, View, Voters};
+use crate::api::command::Answer;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::config::{Config, ElectionMode};
+use crate::context::{Ctx, Signal};
+use crate::error::Rejected;
+use crate::swim::Peers;
+
+/// A node creates the roster after it has been the first running voter for this many probe intervals. The
+/// wait lets a node that has just started discover the other members.
+const CREATION_DELAY_PROBE_INTERVALS: u32 = 3;
+
+/// Returns how long a voter waits for the voter ahead of it to create the first roster. The wait has a
+/// minimum, because a short `quorum.timeout` may leave too little time to create and announce a roster.
+fn fallback_timeout(config: &Config) -> Duration {
+    config.quorum.timeout.max(config.membership.probe_interval * CREATION_DELAY_PROBE_INTERVALS * 4)
+}
+
+/// Which member should create the first roster, when all members are configured with the same list of voters.
+#[doc(alias = "bootstrap")]
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FirstRoster {
+    /// A roster already exists, and takes precedence over the list.
+    Exists,
+    /// No majority of the listed voters is running yet. The value names the missing voters. A minority must
+    /// not create a roster, because the missing voters may already have a roster.
+    Waits(Vec<String>),
+    /// This member should submit the given change, because this member is the first running voter in the
+    /// list.
+    Own(RosterChange),
+    /// The given member will create the roster, because it precedes this node in the list.
+    Other(NodeId),
+}
+
+impl View<'_> {
+    /// Determines which member should create the first roster, given the list of voters that all members
+    /// share.
+    ///
+    /// Use this to show which voters are missing. [`Command::NameVoters`](crate::Command::NameVoters) creates
+    /// the roster itself, and lets another voter step in after a timeout, which this method does not show.
+    #[must_use]
+    pub fn first_roster(self, voters: &[String]) -> FirstRoster {
+        let ids: Vec<NodeId> = voters.iter().map(|name| NodeId::from_name(name)).collect();
+        match self.first_roster_of(&ids) {
+            FirstRoster::Waits(_) => {
+                let is_missing = |name: &&String| !self.is_running(NodeId::from_name(name));
+                FirstRoster::Waits(voters.iter().filter(is_missing).cloned().collect())
+            }
+            FirstRoster::Own(_) => FirstRoster::Own(RosterChange::Replace(Roster::of_voters(voters))),
+            first @ (FirstRoster::Exists | FirstRoster::Other(_)) => first,
+        }
+    }
+
+    /// Works like [`first_roster`](Self::first_roster), for members whose ids are not derived from their
+    /// names.
+    #[must_use]
+    pub fn first_roster_of(self, voters: &[NodeId]) -> FirstRoster {
+        match self.quorum.creator(voters, self.membership.peers()) {
+            Creator::Nobody => FirstRoster::Exists,
+            Creator::Undecided => {
+                let missing = voters.iter().filter(|id| !self.is_running(**id));
+                FirstRoster::Waits(missing.map(NodeId::to_string).collect())
+            }
+            Creator::Other(id) => FirstRoster::Other(id),
+            Creator::Me => {
+                let voters = Voters::with_ids(voters.iter().map(|id| (*id, id.to_string())));
+                FirstRoster::Own(RosterChange::Replace(voters.roster()))
+            }
+        }
+    }
+
+    fn is_running(self, id: NodeId) -> bool {
+        self.quorum.is_running(id, self.membership.peers())
+    }
+}
+
+/// Which of the named voters creates the first roster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Creator {
+    /// A roster exists.
+    Nobody,
+    /// No majority of the voters is running.
+    Undecided,
+    Other(NodeId),
+    Me,
+}
+
+/// This node's part in creating the first roster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Role {
+    /// This node must not create a roster.
+    Passive,
+    /// This node is the first running voter in its list.
+    First,
+    /// This node creates the roster if no other voter does. It waits one timeout, plus one timeout for each
+    /// running voter with a lower id. The wait is limited because those voters may run an older version that
+    /// never takes over.
+    Fallback { since: Time, lower_ids: u32 },
+}
+
+/// The named voters of a node that has no roster yet.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Bootstrap {
+    ids: Vec<NodeId>,
+    roster: Roster,
+    role: Role,
+    /// The version of the view when the creator was last determined, and whether this node had joined.
+    inputs: Option<(u64, bool)>,
+    /// The voters that this process has pinged, and whether each has answered. Gossip can repeat a record from
+    /// before a voter had a roster, but an ack reveals its current incarnation.
+    pinged: BTreeMap<NodeId, bool>,
+}
+
+impl Quorum {
+    pub(crate) fn name_voters(&mut self, voters: &Voters) -> Result<Answer, Rejected> {
+        let roster = voters.roster();
+        let roster = roster.with_change(RosterChange::Replace(roster.clone()), self.rosters.local.me)?;
+
+        let is_needed = !roster.nodes.is_empty() && !self.has_roster();
+        self.bootstrap = is_needed.then(|| Bootstrap {
+            ids: voters.ids(),
+            roster,
+            role: Role::Passive,
+            inputs: None,
+            pinged: BTreeMap::new(),
+        });
+        self.deadlines.cancel(Timer::FirstRoster);
+        self.has_named_voters = !voters.ids().is_empty();
+        Ok(Answer::Done)
+    }
+
+    /// Whether this node is waiting for the named voters to create a roster.
+    pub(crate) const fn is_bootstrapping(&self) -> bool {
+        self.bootstrap.is_some()
+    }
+
+    /// Whether this node has no roster, is not among the named voters, and has reached none of them.
+    pub(crate) fn lacks_named_voters(&self, peers: Peers<'_>) -> bool {
+        self.bootstrap
+            .as_ref()
+            .is_some_and(|bootstrap| !bootstrap.ids.iter().any(|id| self.is_running(*id, peers)))
+    }
+
+    /// Starts or cancels the wait before this node creates the roster. Called at the end of each event.
+    pub(crate) fn follow_named_voters(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if self.has_roster() {
+            self.bootstrap = None;
+        }
+        let Some(mut bootstrap) = self.bootstrap.take() else {
+            return self.deadlines.cancel(Timer::FirstRoster);
+        };
+
+        let inputs = Some((peers.version(), peers.may_publish().is_ok()));
+        if core::mem::replace(&mut bootstrap.inputs, inputs) != inputs {
+            let role = self.role(&bootstrap, peers, cx.now);
+            if core::mem::replace(&mut bootstrap.role, role) != role {
+                self.deadlines.cancel(Timer::FirstRoster);
+            }
+            if role != Role::Passive && cx.trusts_disk() {
+                self.ping_named_voters(&mut bootstrap, peers, cx);
+            }
+            if let Some(due) = self.creation_time(&bootstrap, peers, cx) {
+                self.deadlines.arm_by(Timer::FirstRoster, due, cx.now);
+            }
+        }
+        self.bootstrap = Some(bootstrap);
+    }
+
+    fn ping_named_voters(&self, bootstrap: &mut Bootstrap, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        for &id in bootstrap.ids.iter().filter(|id| **id != self.rosters.local.me) {
+            if let Some(addr) = peers.voter_addr(id).filter(|_| !bootstrap.pinged.contains_key(&id)) {
+                bootstrap.pinged.insert(id, false);
+                cx.signals.push(Signal::PingVoter { id, addr });
+            }
+        }
+    }
+
+    /// Handles an ack for this process, which another member may have relayed.
+    pub(crate) fn on_ack(&mut self, id: NodeId) {
+        self.rosters.on_probe_answered(id);
+        if let Some(bootstrap) = self.bootstrap.as_mut().filter(|bootstrap| bootstrap.ids.contains(&id)) {
+            bootstrap.pinged.insert(id, true);
+            bootstrap.inputs = None;
+        }
+    }
+
+    /// Counts the named voters that have shown this process that they have no roster, including this node. Any
+    /// member with a roster proves that the cluster has a past (rule E25).
+    fn count_blank_voters(&self, bootstrap: &Bootstrap, peers: Peers<'_>, cx: &Ctx<'_>) -> usize {
+        if !cx.trusts_disk() || peers.live_roster_refs().any(|(_, roster_ref)| roster_ref.is_some()) {
+            return 0;
+        }
+
+        let has_answered = |id| bootstrap.pinged.get(&id) == Some(&true) && peers.has_current_record(id);
+        let running = bootstrap.ids.iter().filter(|id| self.is_running(**id, peers));
+        running.filter(|id| **id == self.rosters.local.me || has_answered(**id)).count()
+    }
+
+    /// Returns when this node creates the roster if it keeps its role.
+    fn creation_time(&self, bootstrap: &Bootstrap, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<Time> {
+        let stable = cx.now + cx.config.membership.probe_interval * CREATION_DELAY_PROBE_INTERVALS;
+        match bootstrap.role {
+            Role::Passive => None,
+            Role::First => {
+                // A new cluster whose voters are all running need not wait: no roster can be in transit, and
+                // the creator cannot change.
+                let is_declared =
+                    self.is_new_cluster && bootstrap.ids.iter().all(|id| self.is_running(*id, peers));
+                let is_certain =
+                    is_declared || self.count_blank_voters(bootstrap, peers, cx) == bootstrap.ids.len();
+                Some(if is_certain { cx.now } else { stable })
+            }
+            Role::Fallback { since, lower_ids } => {
+                Some(stable.max(since + fallback_timeout(cx.config) * (lower_ids + 1)))
+            }
+        }
+    }
+
+    pub(super) fn create_first_roster(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let Some(mut bootstrap) = self.bootstrap.take() else { return };
+        if self.role(&bootstrap, peers, cx.now) == bootstrap.role {
+            let has_no_past = self.count_blank_voters(&bootstrap, peers, cx) > bootstrap.ids.len() / 2;
+            let change = RosterChange::Replace(bootstrap.roster.clone());
+
+            // If the change is rejected, the wait starts again.
+            if self.rosters.change(change, Evidence::View, None, peers, cx).is_ok() && has_no_past {
+                self.rosters.declare_founded(peers);
+            }
+            bootstrap.role = Role::Passive;
+        }
+
+        bootstrap.inputs = None;
+        bootstrap.pinged.clear();
+        self.is_new_cluster = false;
+        self.bootstrap = Some(bootstrap);
+    }
+
+    fn role(&self, bootstrap: &Bootstrap, peers: Peers<'_>, now: Time) -> Role {
+        let voters = &bootstrap.ids;
+        let may_take_over = match self.creator(voters, peers) {
+            Creator::Me => return Role::First,
+            Creator::Other(_) => true,
+            Creator::Nobody => self.are_all_rosters_stale(voters, peers),
+            Creator::Undecided => false,
+        };
+
+        let me = self.rosters.local.me;
+        let running = || voters.iter().copied().filter(|id| self.is_running(*id, peers));
+        if !may_take_over || running().count() <= voters.len() / 2 || !running().any(|id| id == me) {
+            return Role::Passive;
+        }
+
+        // Keep the original start time, so that a flapping voter cannot restart this node's wait.
+        let since = if let Role::Fallback { since, .. } = bootstrap.role { since } else { now };
+        let lower_ids =
+            u32::try_from(running().filter(|id| *id < me).count()).expect("roster size is bounded");
+        Role::Fallback { since, lower_ids }
+    }
+
+    /// Whether no live member has a verified roster, and no named voter is known to have any roster.
+    fn are_all_rosters_stale(&self, voters: &[NodeId], peers: Peers<'_>) -> bool {
+        let has_verified_roster =
+            peers.live_roster_refs().any(|(_, roster_ref)| roster_ref.is_some() && roster_ref.is_verified);
+        !self.has_roster() && !has_verified_roster && !voters.iter().any(|id| peers.roster_ref(*id).is_some())
+    }
+
+    /// Rejects a lock request if no leader can ever grant it, or if this node has not joined. With named
+    /// voters, the request instead waits for the join and the roster.
+    pub(crate) fn require_lock_support(&self, peers: Peers<'_>, cx: &Ctx<'_>) -> Result<(), Rejected> {
+        match &self.bootstrap {
+            Some(Bootstrap { ids, .. }) if !self.has_roster() => {
+                if ids.contains(&self.rosters.local.me) && cx.config.election.mode != ElectionMode::Lease {
+                    return Err(Rejected::NoLeases);
+                }
+            }
+            Some(_) | None => self.rosters.require_leases()?,
+        }
+
+        match peers.may_publish() {
+            Err(Rejected::NotJoined) if self.has_named_voters => Ok(()),
+            result => result,
+        }
+    }
+
+    fn creator(&self, voters: &[NodeId], peers: Peers<'_>) -> Creator {
+        let local = &self.rosters.local;
+        if local.roster_ref.is_some() || peers.live_roster_refs().any(|(_, roster_ref)| roster_ref.is_some())
+        {
+            return Creator::Nobody;
+        }
+
+        let running = || voters.iter().copied().filter(|id| self.is_running(*id, peers));
+        match running().next() {
+            Some(_) if running().count() <= voters.len() / 2 => Creator::Undecided,
+            Some(first) if first == local.me => Creator::Me,
+            Some(first) => Creator::Other(first),
+            None => Creator::Undecided,
+        }
+    }
+
+    fn is_running(&self, id: NodeId, peers: Peers<'_>) -> bool {
+        (id == self.rosters.local.me && peers.may_publish().is_ok()) || peers.voter_addr(id).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,190 @@
+//! The read-only view of the quorum.
+
+use serde::{Deserialize, Serialize};
+
+use super::{NodeStatus, Quorum, QuorumState, Reason, Roster, RosterVersion, Seat, Timer, has_left};
+use crate::api::action::Member;
+use crate::api::boot::Phase;
+use crate::api::life::Life;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::swim::Membership;
+
+/// A read-only view of the roster and the quorum state, returned by [`Node::quorum`](crate::Node::quorum).
+#[derive(Clone, Copy, Debug)]
+pub struct View<'a> {
+    pub(super) quorum: &'a Quorum,
+    pub(super) membership: &'a Membership,
+}
+
+/// A roster node and its status in the local view.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Listed<S> {
+    /// The id of the node.
+    pub id: NodeId,
+    /// The node's entry in the roster.
+    pub seat: S,
+    /// The node's status in the local view.
+    pub status: NodeStatus,
+}
+
+impl Quorum {
+    pub(crate) const fn view<'a>(&'a self, membership: &'a Membership) -> View<'a> {
+        View { quorum: self, membership }
+    }
+
+    /// Returns the status of a node, or `None` if the roster does not list it.
+    pub(crate) fn status(&self, id: NodeId) -> Option<NodeStatus> {
+        if !self.rosters.local.contains(id) {
+            return None;
+        }
+        if id == self.rosters.local.me {
+            let is_up = self.inputs.is_some_and(|inputs| inputs.phase == Phase::Running);
+            return Some(if is_up { NodeStatus::Up } else { NodeStatus::Down });
+        }
+        Some(self.nodes.get(&id).map_or(NodeStatus::NeverSeen, |node| node.status))
+    }
+}
+
+impl<'a> View<'a> {
+    /// Returns this node's quorum state.
+    ///
+    /// A running node without a roster is up. The exception is a node that has just joined members that have
+    /// a roster.
+    #[must_use]
+    pub fn quorum_state(self) -> QuorumState {
+        match self.reason_without_roster() {
+            None => self.quorum.state.unwrap_or(QuorumState::NotInQuorum),
+            Some(Reason::Open) => QuorumState::Up,
+            Some(_) if has_left(self.membership.peers()) => QuorumState::Down,
+            Some(_) => QuorumState::NotInQuorum,
+        }
+    }
+
+    /// The released name of [`quorum_state`](Self::quorum_state).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn standing(self) -> QuorumState {
+        self.quorum_state()
+    }
+
+    /// Returns the reason for the current quorum state.
+    #[must_use]
+    pub fn reason(self) -> Reason {
+        self.reason_without_roster().unwrap_or(self.quorum.reason)
+    }
+
+    /// Returns the reason for the quorum state if there is no roster, and `None` otherwise.
+    fn reason_without_roster(self) -> Option<Reason> {
+        let peers = self.membership.peers();
+        if self.quorum.has_roster() {
+            return None;
+        }
+
+        Some(if peers.phase() != Phase::Running {
+            Reason::NotRunning
+        } else if peers.may_publish().is_err() {
+            Reason::NotJoined
+        } else if self.quorum.rosters.is_fetching_first_roster() {
+            Reason::UnknownRoster
+        } else {
+            Reason::Open
+        })
+    }
+
+    /// Returns when the quorum state last changed. The result is meaningful only if there is a roster.
+    #[must_use]
+    pub const fn since(self) -> Time {
+        self.quorum.since
+    }
+
+    /// Returns when the grace period after a lost quorum expires, and the state becomes
+    /// [`QuorumState::NotInQuorum`].
+    #[must_use]
+    pub fn lost_at(self) -> Option<Time> {
+        self.quorum.deadlines.at(Timer::QuorumLost)
+    }
+
+    /// Returns the roster, if there is one.
+    #[must_use]
+    pub const fn roster(self) -> Option<&'a Roster> {
+        self.quorum.rosters.local.roster.as_ref()
+    }
+
+    /// Returns the roster version.
+    #[must_use]
+    pub const fn version(self) -> RosterVersion {
+        self.quorum.rosters.local.roster_ref.version
+    }
+
+    /// Returns the cluster generation of the roster. The generation is unknown if there is no roster.
+    #[doc(alias = "generation")]
+    #[must_use]
+    pub fn life(self) -> Life {
+        self.quorum.rosters.local.roster_ref.known_generation()
+    }
+
+    /// Returns whether the roster is unverified: loaded from disk, and still waiting for a majority of its
+    /// voters. An unverified roster has no effect.
+    #[doc(alias = "unverified")]
+    #[must_use]
+    pub fn sleeps(self) -> bool {
+        self.quorum.rosters.local.roster_ref.is_unverified()
+    }
+
+    /// Returns whether a [`Command::GiveUpVote`](crate::Command::GiveUpVote) is in progress. It completes
+    /// when a majority of the voters knows that the vote was removed.
+    #[must_use]
+    pub fn gives_up_vote(self) -> bool {
+        self.membership.peers().gives_up_vote(self.quorum.rosters.local.me)
+    }
+
+    /// Returns whether the roster lists a node as a voter, even if that node was removed or has left.
+    #[must_use]
+    pub fn votes(self, id: NodeId) -> bool {
+        self.roster().is_some_and(|roster| roster.is_voter(id))
+    }
+
+    /// Returns the number of live members that have this roster or a newer one, and the total number of live
+    /// members.
+    ///
+    /// Both counts include this node. Until a change has reached a majority, it can be lost if this node
+    /// fails.
+    #[must_use]
+    pub fn holders(self) -> (usize, usize) {
+        let peers = self.membership.peers();
+        let version = self.version();
+        let live = self.membership.members.members().filter(|member| member.state.is_live());
+        live.fold((0, 0), |(holders, live), Member { id, .. }| {
+            let has_roster = id == self.quorum.rosters.local.me || peers.roster_ref(id).version >= version;
+            (holders + usize::from(has_roster), live + 1)
+        })
+    }
+
+    /// Returns whether a voter of the roster has `election.confirm_roster`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_confirming_voter(self) -> bool {
+        let mut voters = self.roster().into_iter().flat_map(Roster::voters);
+        voters.any(|(id, _)| self.membership.peers().supports(id, crate::wire::Capability::ConfirmsRoster))
+    }
+
+    /// Returns the status of a node, or `None` if it is not in the roster.
+    #[must_use]
+    pub fn status(self, id: NodeId) -> Option<NodeStatus> {
+        self.quorum.status(id)
+    }
+
+    /// Returns the roster's nodes in id order, excluding removed nodes.
+    pub fn nodes(self) -> impl Iterator<Item = Listed<&'a Seat>> {
+        let seats = self.roster().into_iter().flat_map(|roster| &roster.nodes);
+        seats.filter_map(move |(id, seat)| Some(Listed { id: *id, seat, status: self.status(*id)? }))
+    }
+
+    /// Returns which node to blame when an external check finds that this node cannot reach node `id`. The
+    /// result is `id` if this node's quorum state is `Up`, and this node's id otherwise.
+    #[must_use]
+    pub fn at_fault(self, id: NodeId) -> NodeId {
+        if self.quorum_state() == QuorumState::Up { id } else { self.quorum.rosters.local.me }
+    }
+}

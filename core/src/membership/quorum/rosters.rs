@@ -1,0 +1,300 @@
+//! Selects the roster that this node follows.
+//!
+//! ```text
+//! a command (`change`) ───────────────┐             ┌─► the local record, and other members (`fetch`)
+//! another member (`fetch`) ───────────┼─► `local` ──┼─► the disk, with the generation (`disk`)
+//! the disk, once verified (`verify`) ─┘             └─► the voters, and the hidden and dormant members
+//! ```
+
+mod change;
+mod confirm;
+mod disk;
+mod fetch;
+mod local;
+mod replicas;
+mod roll_call;
+mod verify;
+mod vote_removal;
+
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::has_left;
+use crate::api::action::Notice;
+use crate::api::boot::{Boot, Phase};
+use crate::api::life::{Life, Lives};
+use crate::api::roster::Roster;
+use crate::api::roster_ref::RosterRef;
+use crate::base::deadlines::Deadlines;
+use crate::base::id::{NodeId, Slot};
+use crate::base::limits::FRAGMENT_BYTES;
+use crate::base::response_limit::ResponseLimit;
+use crate::base::rng::{Rng, Stream};
+use crate::base::time::Time;
+use crate::context::Ctx;
+use crate::error::{ConfigError, Rejected};
+use crate::swim::{Peers, RosterUpdate};
+use crate::wire::Founders;
+use confirm::Confirmation;
+use disk::Disk;
+use fetch::Fetch;
+use roll_call::RollCall;
+
+pub(crate) use local::LocalRoster;
+pub(crate) use replicas::RegisterReplicas;
+pub(crate) use roll_call::Evidence;
+
+/// The roster timers. Timers that are due at the same time fire in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Timer {
+    /// The other members have had time to fetch the roster, so this node may become dormant.
+    Dormancy,
+    /// A request for roster parts has timed out.
+    Fetch,
+    /// The roster from disk is still unverified after `quorum.timeout`.
+    Unverified,
+    /// The next requested vote removal is due.
+    VoteRemoval,
+    /// The voters that could confirm the roster may be pinged again.
+    Confirmation,
+}
+
+/// A roster change that has not yet been passed to membership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RosterEvent {
+    /// This node made the change.
+    Local,
+    /// The change came from another member, from the disk or from a timer.
+    External,
+}
+
+/// This node's roster, and the state for changing, fetching, verifying and storing it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Rosters {
+    pub(crate) local: LocalRoster,
+    /// Whether an earlier process has stored a roster.
+    pub(crate) is_restored: bool,
+    /// Whether the driver restores [`Slot::RegisterUse`].
+    stores_register_use: bool,
+    /// The roster that the local record advertises.
+    advertised: RosterRef,
+    pub(crate) pending_event: Option<RosterEvent>,
+    /// Whether the quorum state must be recomputed.
+    pub(super) has_changed: bool,
+    /// The time at which this node becomes dormant, if its domain is inactive.
+    dormant_from: Option<Time>,
+    fetch: Option<Fetch>,
+    /// Whether the cluster had a roster when this node joined, and this node has not fetched it yet.
+    awaits_first_roster: bool,
+    responses: ResponseLimit,
+    /// With leases, the time at which the roster reached a majority of the voters (rule E2).
+    committed_at: Option<Time>,
+    /// With leases, the fencing token under which this node last published a roster.
+    last_publish_token: u64,
+    /// The replica set of the registers. It is updated before each event that can change the voters.
+    pub(crate) register_replicas: RegisterReplicas,
+    /// Whether the registers still need this node's copy. It is updated while the node gives up its vote.
+    pub(crate) is_register_replica: bool,
+    roll_calls: Vec<RollCall>,
+    confirmation: Confirmation,
+    /// The processes for which this node confirms the current roster, as its author.
+    founders: Founders,
+    pub(crate) disk: Disk,
+    /// The writes that remove another cluster's KV keys from the disk. The roster is stored after them.
+    awaited_kv_writes: Vec<(Slot, u64)>,
+    /// The previous local roster, if a roster of another generation has just replaced it. The id is the
+    /// member that supplied the new roster.
+    archived: Option<(LocalRoster, NodeId)>,
+    /// The foreign generation that was last reported with [`Notice::LivesMet`].
+    reported_generation: Life,
+    pub(super) deadlines: Deadlines<Timer>,
+    pub(super) rng: Rng,
+}
+
+impl Rosters {
+    pub(super) fn new(boot: &Boot, cluster: &str) -> Result<Self, ConfigError> {
+        let slot = |wanted| boot.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes);
+        let generations = slot(Slot::Life).map_or(Ok(Lives::default()), Lives::read);
+        let generations = generations.map_err(|_| ConfigError::Restored { slot: Slot::Life })?;
+        if !generations.cluster.is_empty() && generations.cluster != cluster {
+            return Err(ConfigError::OtherCluster {
+                stored: generations.cluster,
+                configured: cluster.into(),
+            });
+        }
+
+        let local = LocalRoster::new(boot.id, slot(Slot::Roster), &generations);
+        let local = local.ok_or(ConfigError::Restored { slot: Slot::Roster })?;
+        Ok(Self {
+            is_restored: local.roster.is_some(),
+            stores_register_use: slot(Slot::RegisterUse).is_some(),
+            advertised: local.roster_ref,
+            pending_event: local.roster.as_ref().map(|_| RosterEvent::External),
+            has_changed: false,
+            dormant_from: None,
+            fetch: None,
+            awaits_first_roster: false,
+            responses: ResponseLimit::default(),
+            committed_at: None,
+            last_publish_token: 0,
+            register_replicas: RegisterReplicas::Unused,
+            disk: Disk::new(boot.name.clone(), local.roster_ref, slot(Slot::Life).is_some()),
+            is_register_replica: false,
+            roll_calls: Vec::new(),
+            confirmation: Confirmation::default(),
+            founders: Founders::default(),
+            awaited_kv_writes: Vec::new(),
+            archived: None,
+            reported_generation: Life::UNKNOWN,
+            deadlines: Deadlines::new(),
+            rng: Rng::new(boot.seed, Stream::Quorum),
+            local,
+        })
+    }
+
+    /// Rejects lock requests unless the roster uses leases. They are accepted while the first roster is
+    /// fetched.
+    pub(crate) fn require_leases(&self) -> Result<(), Rejected> {
+        match &self.local.roster {
+            Some(roster) if roster.leased => Ok(()),
+            Some(_) => Err(Rejected::NoLeases),
+            None if self.awaits_first_roster || self.fetch.is_some() => Ok(()),
+            None => Err(Rejected::NoRoster),
+        }
+    }
+
+    /// Imitates a release without generations, in which a roster from disk takes effect immediately.
+    pub(crate) fn disable_generations(&mut self) {
+        let roster_ref = self.local.roster_ref;
+        self.advertised = RosterRef {
+            is_verified: roster_ref.is_some(),
+            ..roster_ref.adopted_by(RosterRef::NONE_WITHOUT_GENERATION)
+        };
+        self.local.roster_ref = self.advertised;
+        self.disk.restore(self.advertised);
+    }
+
+    /// Lets this node rejoin although its domain is inactive, because a member may have a newer roster. If no
+    /// newer roster activates the domain, the node becomes dormant again (rule E15).
+    pub(crate) fn on_reactivation_attempt(&mut self, cx: &Ctx<'_>) {
+        let until = cx.now + cx.config.membership.join_wait * 4;
+        self.dormant_from = Some(until);
+        self.deadlines.arm(Timer::Dormancy, until, cx.now);
+    }
+
+    /// Takes the roster change that membership has yet to apply. If `durable` is set, the local record
+    /// advertises a version only once it is on disk, because the leader assumes that advertised versions are
+    /// durable (rule E2).
+    pub(crate) fn take_update(&mut self, durable: bool) -> Option<RosterUpdate<'_>> {
+        let is_local_change = self.pending_event.take()? == RosterEvent::Local;
+        let roster_ref = self.local.roster_ref;
+        if !self.local.is_confirmed {
+            self.advertised = RosterRef::NONE.adopted_by(roster_ref);
+        } else if !durable || self.disk.has(roster_ref.version) {
+            self.advertised = roster_ref;
+        }
+
+        let roster = self.local.roster.as_ref()?;
+        Some(RosterUpdate {
+            roster,
+            advertised: self.advertised,
+            founders: (self.advertised == roster_ref).then_some(&self.founders),
+            is_unverified: roster_ref.is_unverified(),
+            is_local_change,
+        })
+    }
+
+    /// Handles a completed disk write.
+    pub(crate) fn on_stored(&mut self, slot: Slot, serial: u64, cx: &mut Ctx<'_>) {
+        self.disk.on_stored(slot, serial, cx);
+        if self.advertised != self.local.roster_ref {
+            self.pending_event.get_or_insert(RosterEvent::External);
+        }
+        self.has_changed = true;
+    }
+
+    /// Whether this node must be dormant now, because its domain is inactive. A running node first gives the
+    /// other members time to fetch the roster (rule E15).
+    pub(crate) fn is_dormant(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) -> bool {
+        if !self.local.is_inactive() || peers.phase() != Phase::Running {
+            return self.local.is_inactive();
+        }
+
+        let from = *self.dormant_from.get_or_insert_with(|| {
+            let parts =
+                u32::try_from(self.local.bytes.len() / FRAGMENT_BYTES).expect("roster size is bounded");
+            cx.now + peers.spread_time(cx.config) + cx.config.broadcast.request_timeout * (4 + parts / 4)
+        });
+        self.deadlines.arm_by(Timer::Dormancy, from, cx.now);
+        from <= cx.now
+    }
+
+    /// Replaces the local roster, and notifies the application.
+    fn adopt(
+        &mut self,
+        roster: Roster,
+        roster_ref: RosterRef,
+        bytes: Vec<u8>,
+        pending_event: RosterEvent,
+        cx: &mut Ctx<'_>,
+    ) {
+        let overruled = roster_ref.version.number() == self.local.roster_ref.version.number();
+        self.local = LocalRoster { roster: Some(roster), roster_ref, bytes, ..self.local };
+        self.pending_event = Some(pending_event);
+        self.has_changed = true;
+
+        self.dormant_from = None;
+        self.awaits_first_roster = false;
+        self.committed_at = None;
+        self.roll_calls.clear();
+        self.founders = Founders::default();
+        if roster_ref.is_verified {
+            self.deadlines.cancel(Timer::Unverified);
+        }
+
+        cx.out.notify(Notice::Roster { version: roster_ref.version, overruled });
+    }
+
+    /// Handles the expired timers. `token` is the fencing token if this node leads.
+    pub(super) fn on_tick(&mut self, token: Option<u64>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        while let Some(timer) = self.deadlines.pop_due(cx.now) {
+            match timer {
+                Timer::Dormancy => self.pending_event = Some(RosterEvent::External),
+                Timer::Fetch => self.fetch_newer(peers, cx),
+                Timer::Unverified => self.on_verification_timeout(peers, cx),
+                Timer::Confirmation => self.has_changed = true,
+                Timer::VoteRemoval => self.remove_next_vote(token, peers, cx),
+            }
+        }
+    }
+
+    /// Reacts to changes of the members and their rosters.
+    pub(super) fn follow(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.try_verify(peers, cx);
+        self.try_confirm(peers, cx);
+        if self.may_store_roster() {
+            self.disk.write(self.local.roster_ref, &self.local.bytes, cx);
+        }
+        self.update_committed(peers, cx);
+        self.schedule_vote_removal(peers, cx);
+        if has_left(peers) {
+            self.deadlines.clear();
+        }
+    }
+
+    /// Returns whether the roster is confirmed, and the disk has no KV keys from before a change of origin.
+    const fn may_store_roster(&self) -> bool {
+        self.local.is_confirmed && self.awaited_kv_writes.is_empty()
+    }
+
+    /// Persists the roster and cancels any fetch, because this node has stopped.
+    pub(crate) fn on_stopped(&mut self, cx: &mut Ctx<'_>) {
+        if self.may_store_roster() {
+            self.disk.finish(self.local.roster_ref, &self.local.bytes, cx);
+        }
+        self.fetch = None;
+        self.awaits_first_roster = false;
+        self.deadlines.cancel(Timer::Fetch);
+    }
+}

@@ -1,0 +1,189 @@
+//! Confirmation of a roster that this node has adopted as its first one of a generation (rule E33).
+//!
+//! Such a node may have lost a later roster with its disk. Until the roster is confirmed, the node does not
+//! vote, and neither stores nor advertises the roster. A stored or advertised roster is therefore a confirmed
+//! one, also for members of earlier releases.
+
+#[cfg(test)]
+mod model;
+
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::{RosterEvent, Rosters, Timer};
+use crate::api::roster::{Roster, RosterVersion};
+use crate::api::roster_ref::RosterRef;
+use crate::base::id::NodeId;
+use crate::config::ElectionMode;
+use crate::context::{Ctx, Signal};
+use crate::error::Rejected;
+use crate::swim::Peers;
+use crate::wire::{Capability, Founders};
+
+/// How often the interval between the pings doubles.
+const PING_DOUBLINGS_MAX: u32 = 3;
+
+/// The progress of a confirmation.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Confirmation {
+    /// The voters that have answered a ping of this process. Gossip can repeat outdated records, but an ack
+    /// reveals the current incarnation.
+    answered: Vec<NodeId>,
+    attempts: u32,
+}
+
+/// Returns whether enough voters have a roster to show that no majority has replaced it twice.
+const fn is_confirmed_by(holders: usize, voters: usize) -> bool {
+    holders > voters / 2
+}
+
+impl Rosters {
+    /// Requires a confirmation if `theirs`, which this node is about to adopt, is its first roster of that
+    /// generation. An earlier generation may still have a majority, so its confirmation proves nothing about
+    /// a later one.
+    pub(super) fn doubt_if_first(&mut self, theirs: RosterRef, cx: &Ctx<'_>) {
+        // A node that returns to the generation on its disk has lost nothing, as after a restart.
+        if self.disk.has_predecessor_of(theirs) {
+            self.local.is_confirmed = true;
+            return;
+        }
+
+        let local = self.local.roster_ref;
+        let is_forced = theirs.known_generation().precedence() > local.known_generation().precedence();
+        if cx.extended.election.confirm_roster
+            && (!local.is_some() || is_forced || theirs.is_foreign_to(local))
+        {
+            self.local.is_confirmed = false;
+        }
+    }
+
+    /// Returns the local roster as it ranks against those of other members. No member would ever adopt an
+    /// unconfirmed roster that nobody else advertises, so it gives way to another cluster's roster.
+    pub(super) fn roster_to_compare(&self, peers: Peers<'_>) -> RosterRef {
+        let local = self.local.roster_ref;
+        if let Some(RosterVersion(latest)) = self.fallback_version(peers) {
+            return RosterRef { version: RosterVersion(latest - 1), ..local };
+        }
+
+        let is_shared =
+            || peers.live_roster_refs().any(|(_, theirs)| theirs.is_some() && theirs.has_same_origin(local));
+        RosterRef { is_verified: local.is_verified && (self.local.is_confirmed || is_shared()), ..local }
+    }
+
+    /// Returns the latest version that live members of this generation advertise, if it is earlier than the
+    /// unconfirmed local roster. The author of that roster was lost, so nobody could confirm it. This node
+    /// has neither voted with it nor stored it, and may therefore forget it, as a restart would.
+    fn fallback_version(&self, peers: Peers<'_>) -> Option<RosterVersion> {
+        if self.local.is_confirmed {
+            return None;
+        }
+
+        let local = self.local.roster_ref;
+        let others = peers.live_roster_refs().map(|(_, theirs)| theirs);
+        let same_generation = others.filter(|theirs| theirs.is_some() && local.is_same_generation(*theirs));
+        same_generation.map(|theirs| theirs.version).max().filter(|latest| *latest < local.version)
+    }
+
+    /// Rejects a first or forced roster whose voters could never be confirmed, because too few are running.
+    pub(super) fn require_founders(&self, roster: &Roster, peers: Peers<'_>) -> Result<(), Rejected> {
+        let me = self.local.me;
+        let running = roster.voters().filter(|(id, _)| *id != me && peers.voter_addr(*id).is_some()).count();
+        let confirmed = running.min(Founders::MAX) + usize::from(roster.is_voter(me));
+
+        if is_confirmed_by(confirmed, roster.voters().count()) { Ok(()) } else { Err(Rejected::TooFewVoters) }
+    }
+
+    /// Confirms a roster that this node has created or forced for the voters' processes that it sees. They
+    /// started before the roster existed, so they cannot have lost a successor of it.
+    pub(super) fn confirm_founders(&mut self, peers: Peers<'_>) {
+        let running =
+            self.local.voters().filter(|(id, _)| *id != self.local.me && peers.voter_addr(*id).is_some());
+        self.founders = Founders::of(running.filter_map(|(id, _)| peers.boot_of(id)));
+    }
+
+    /// Lists the voters' processes as the founders of a cluster, whose first roster this node has just created.
+    pub(in crate::membership::quorum) fn declare_founded(&mut self, peers: Peers<'_>) {
+        self.confirm_founders(peers);
+        self.founders.have_no_past = true;
+    }
+
+    /// Whether this process has run since before its cluster's first roster, which is still current (rule E25).
+    pub(crate) fn is_founder(&self, peers: Peers<'_>) -> bool {
+        let ours = self.local.roster_ref;
+        let lists_this_process = |(id, theirs): (NodeId, RosterRef)| {
+            let has_same_roster = theirs.version == ours.version && ours.is_same_generation(theirs);
+            has_same_roster && peers.supports(id, Capability::HasFoundedCluster) && peers.is_founder_for(id)
+        };
+
+        !self.is_restored
+            && ours.verified_version().number() == 1
+            && (self.founders.have_no_past || peers.live_roster_refs().any(lists_this_process))
+    }
+
+    /// Returns whether the roster gives a vote to this node, which has no coordination layer. It then never confirms
+    /// the roster, and so neither stores nor advertises it. A later process with all layers would otherwise take it
+    /// as proof that it has been a voter, and has missed nothing (rule G9).
+    pub(super) fn is_absent_voter(&self, peers: Peers<'_>) -> bool {
+        !peers.can_vote(self.local.me) && self.local.is_voter()
+    }
+
+    /// Confirms the roster if there is enough evidence, and otherwise asks for more.
+    pub(super) fn try_confirm(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if self.local.is_confirmed || !peers.is_running() || self.is_absent_voter(peers) {
+            return;
+        }
+
+        if self.fetch.is_none() && self.fallback_version(peers).is_some() {
+            return self.fetch_newer(peers, cx);
+        }
+
+        let ours = self.local.roster_ref;
+        let is_ours = |theirs: RosterRef| theirs.version == ours.version && ours.is_same_generation(theirs);
+        let is_founder =
+            peers.live_roster_refs().any(|(id, theirs)| is_ours(theirs) && peers.is_founder_for(id));
+
+        let holders = self.local.voters().map(|(id, _)| id).filter(|id| is_ours(peers.roster_ref(*id)));
+        let is_fresh = |id: &NodeId| self.confirmation.answered.contains(id) && peers.has_current_record(*id);
+        let (fresh, silent): (Vec<NodeId>, Vec<NodeId>) = holders.partition(is_fresh);
+
+        // The voters also grant leases under a roster from before the cluster had any.
+        let has_leases = cx.config.election.mode == ElectionMode::Lease
+            || self.local.roster.as_ref().is_some_and(|roster| roster.leased);
+        if !has_leases || is_founder || is_confirmed_by(fresh.len(), self.local.voters().count()) {
+            self.local.is_confirmed = true;
+            self.confirmation = Confirmation::default();
+            self.pending_event.get_or_insert(RosterEvent::External);
+        } else if self.deadlines.at(Timer::Confirmation).is_none() {
+            self.ping_voters(&silent, peers, cx);
+        }
+    }
+
+    fn ping_voters(&mut self, voters: &[NodeId], peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let live: Vec<_> = voters.iter().filter_map(|id| Some((*id, peers.voter_addr(*id)?))).collect();
+        if live.is_empty() {
+            return;
+        }
+        for (id, addr) in live {
+            cx.signals.push(Signal::PingVoter { id, addr });
+
+            // There may be no direct link. A probe also asks helpers, but its regular turn can be minutes
+            // away.
+            if self.confirmation.attempts > 0 {
+                cx.signals.push(Signal::MemberSilent(id));
+            }
+        }
+
+        let wait = cx.config.membership.probe_interval * (1 << self.confirmation.attempts);
+        self.confirmation.attempts = PING_DOUBLINGS_MAX.min(self.confirmation.attempts + 1);
+        self.deadlines.arm(Timer::Confirmation, cx.now + wait, cx.now);
+    }
+
+    /// Handles an ack for this process, which another member may have relayed.
+    pub(crate) fn on_probe_answered(&mut self, id: NodeId) {
+        if !self.local.is_confirmed && !self.confirmation.answered.contains(&id) {
+            self.confirmation.answered.push(id);
+            self.has_changed = true;
+        }
+    }
+}

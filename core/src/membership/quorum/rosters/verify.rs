@@ -1,0 +1,131 @@
+//! Verification of a roster loaded from disk, and its replacement by another generation (rule E17).
+//!
+//! Stale state must not affect other members. A loaded roster is therefore visible and retained, but has no
+//! effect until a majority of its voters are in contact again or a live member of the same generation has a
+//! verified roster.
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use super::{LocalRoster, RosterEvent, Rosters, Timer};
+use crate::api::action::Notice;
+use crate::api::boot::Phase;
+use crate::api::roster::Seat;
+use crate::api::roster_ref::RosterRef;
+use crate::base::id::{NodeId, Slot};
+use crate::context::{Ctx, Signal};
+use crate::swim::Peers;
+
+impl Rosters {
+    /// Handles the start of this node.
+    pub(crate) fn on_started(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if self.local.roster_ref.is_unverified() {
+            self.deadlines.arm(Timer::Unverified, cx.now + cx.config.quorum.timeout, cx.now);
+        }
+        self.fetch_newer(peers, cx);
+    }
+
+    /// Verifies the roster once a majority of its voters has reconnected, or a live member of the same
+    /// generation has a verified roster.
+    pub(super) fn try_verify(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let local = &self.local;
+        if !local.roster_ref.is_unverified()
+            || peers.phase() != Phase::Running
+            || peers.may_publish().is_err()
+        {
+            return;
+        }
+
+        let knows_all_rosters = self.knows_all_rosters(peers);
+        let has_verified_peer = || {
+            peers.live_roster_refs().any(|(_, roster_ref)| {
+                roster_ref.is_verified && roster_ref.is_same_generation(local.roster_ref)
+            })
+        };
+        let tally = local.count_reconnected(peers);
+        let has_majority = tally.has_quorum() || tally.voters == 0;
+
+        // A roster of an earlier release has no generation. Deriving one before all records are known could
+        // create a second generation, because the newer rosters already have one.
+        let may_trust_peer = knows_all_rosters || !local.roster_ref.known_generation().is_unknown();
+        let is_reconnected = knows_all_rosters && has_majority && !local.has_foreign_non_voter(peers);
+
+        if is_reconnected || may_trust_peer && has_verified_peer() {
+            self.mark_verified(peers);
+        } else if knows_all_rosters {
+            // Look for a newer roster. Members whose release predates generations use their restored roster
+            // immediately, and may have a later version.
+            self.fetch_newer(peers, cx);
+        }
+    }
+
+    /// Whether this node has had time to learn the other members' rosters, and no fetch is in progress.
+    fn knows_all_rosters(&self, peers: Peers<'_>) -> bool {
+        let knows_all_members = peers.has_converged() || peers.others() == 0;
+        peers.may_publish().is_ok() && knows_all_members && self.fetch.is_none()
+    }
+
+    fn mark_verified(&mut self, peers: Peers<'_>) {
+        let roster_ref = self.local.roster_ref;
+        self.local.roster_ref.is_verified = true;
+        self.pending_event.get_or_insert(RosterEvent::External);
+        self.deadlines.cancel(Timer::Unverified);
+
+        // If other members advertise a generation for this roster version, use it instead of deriving one.
+        if roster_ref.known_generation().is_unknown() {
+            let same_version =
+                peers.live_roster_refs().filter(|(_, other)| other.version == roster_ref.version);
+            let advertised = same_version
+                .map(|(_, other)| other.known_generation())
+                .max()
+                .filter(|generation| !generation.is_unknown());
+            self.local.roster_ref.generation = Some(advertised.unwrap_or_else(|| self.local.generation()));
+        }
+    }
+
+    /// Reports the missing voters of a restored roster that was not verified in time.
+    pub(super) fn on_verification_timeout(&self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let has_reconnected = self.local.has_reconnected(peers);
+        let name = |(id, seat): (NodeId, &Seat)| {
+            if seat.name.is_empty() { id.to_string() } else { seat.name.clone() }
+        };
+        let missing: Vec<String> =
+            self.local.awaited_nodes().filter(|(id, _)| !has_reconnected(*id)).map(name).collect();
+        cx.out.notify(Notice::RosterSleeps { tally: self.local.count_reconnected(peers), missing });
+    }
+
+    /// Archives the local roster if `theirs`, the roster of the member `to`, belongs to a different cluster.
+    pub(super) fn archive_if_foreign(&mut self, theirs: RosterRef, to: NodeId, cx: &mut Ctx<'_>) {
+        if theirs.is_foreign_to(self.local.roster_ref) {
+            // One datagram can reveal several generations. The first roster is the one that has state.
+            self.archived.get_or_insert_with(|| (self.local.clone(), to));
+            cx.signals.push(Signal::GenerationReplaced);
+        }
+    }
+
+    /// Notifies the application that the local roster was archived. Returns true if that roster was never
+    /// verified, in which case the notice includes `keys`, the number of discarded keys.
+    pub(crate) fn report_archived(&mut self, keys: usize, cx: &mut Ctx<'_>) -> bool {
+        let Some((LocalRoster { roster: Some(roster), roster_ref, .. }, to)) = self.archived.take() else {
+            return false;
+        };
+
+        let keys = if roster_ref.is_unverified() { keys } else { 0 };
+        let generation = roster_ref.known_generation();
+        let version = roster_ref.version;
+        cx.out.notify(Notice::LeftAside { life: generation, version, roster, keys, to });
+        roster_ref.is_unverified()
+    }
+
+    /// Delays the storing of the roster until these writes have completed. Otherwise a restart after a crash
+    /// could restore another cluster's keys under the new generation.
+    pub(crate) fn await_kv_writes(&mut self, writes: impl Iterator<Item = (Slot, u64)>) {
+        self.awaited_kv_writes.extend(writes);
+    }
+
+    /// Handles a completed write of the KV store.
+    pub(crate) fn on_kv_stored(&mut self, slot: Slot, serial: u64) {
+        self.has_changed |= !self.awaited_kv_writes.is_empty();
+        self.awaited_kv_writes.retain(|awaited| awaited.0 != slot || awaited.1 > serial);
+    }
+}

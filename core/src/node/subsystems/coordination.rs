@@ -1,0 +1,407 @@
+//! Routes events to the coordination layer: the election, locks, shards, requests and registers.
+
+#![expect(clippy::wildcard_enum_match_arm, reason = "the other layers handle the remaining events")]
+
+use super::Subsystems;
+use super::layers::{CoordinationLayer, Present};
+use super::leave::{Leave, LeaveStep};
+use super::upper::UpperLayers;
+use crate::api::boot::{Boot, Phase};
+use crate::api::command::{Answer, Command};
+use crate::base::id::Slot;
+use crate::config::ElectionMode;
+use crate::context::{Ctx, Signal};
+use crate::error::{ConfigError, Rejected};
+use crate::quorum::{Evidence, RosterChange};
+use crate::reconcile::Peer;
+use crate::registers::Registers;
+use crate::requests::Destination;
+use crate::shards::{Services, Shards};
+use crate::swim::Peers;
+use crate::wire::{self, LeaseTrailer, LockTerms, Message};
+
+impl CoordinationLayer for Present {
+    fn restore(&self, upper: &mut UpperLayers, boot: &Boot) -> Result<(), ConfigError> {
+        upper.registers = Registers::new(boot, upper.quorum.rosters.local.roster_ref.known_generation())?;
+        Ok(())
+    }
+
+    fn on_command(
+        &self,
+        node: &mut Subsystems,
+        command: Command,
+        cx: &mut Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
+        let peers = node.membership.peers();
+        let upper = node.upper.get_mut();
+        let default_ttl = cx.config.election.lock_ttl();
+
+        match command {
+            Command::NameVoters(voters) => {
+                let answer = upper.quorum.name_voters(&voters)?;
+                if !upper.quorum.has_roster() {
+                    node.membership.expect_voters(&voters.ids());
+                }
+                Ok(answer)
+            }
+            Command::ChangeRoster(change) => upper.change_roster(change, Evidence::View, peers, cx),
+            Command::ChangeRosterChecked(change) => {
+                upper.change_roster(change, Evidence::RollCall, peers, cx)
+            }
+            Command::Administer(request) => node.submit_admin_request(&request, cx),
+            Command::SetPriority(priority) => {
+                upper.election.set_candidacy(|candidacy| candidacy.priority = priority, peers, cx)
+            }
+            Command::Resign => {
+                upper.prepare_handover(cx);
+                upper.election.set_candidacy(|candidacy| candidacy.stands = false, peers, cx)
+            }
+            Command::Stand => upper.election.set_candidacy(|candidacy| candidacy.stands = true, peers, cx),
+            Command::Lock(name) => upper.lock(&name, LockTerms::ordinary(default_ttl), peers, cx),
+            Command::LockFor { name, ttl } => upper.lock(&name, LockTerms::ordinary(ttl), peers, cx),
+            Command::LockAsStandby(name) => {
+                upper.lock(&name, LockTerms { ttl: default_ttl, is_standby: true }, peers, cx)
+            }
+            Command::ListLocks { from, skip } => {
+                upper.follow_leader(true, peers, cx);
+                upper.quorum.rosters.require_leases()?;
+                upper.locks_mut(cx).list(from, skip, peers, cx)
+            }
+            Command::Unlock(name) => {
+                upper.shards.reject_reserved_lock(&name)?;
+                upper.locks_mut(cx).unlock_all(&[name], peers, cx);
+                Ok(Answer::Done)
+            }
+            Command::Register(request) => {
+                upper.quorum.require_lock_support(peers, cx)?;
+                upper.registers.submit(request, cx)
+            }
+            Command::RecoverRegisters(source) => {
+                upper.quorum.require_lock_support(peers, cx)?;
+                let (registers, services) = upper.register_services(peers);
+                registers.recover(source, services, cx)
+            }
+            other => node.on_shard_command(other, cx),
+        }
+    }
+
+    fn on_message(
+        &self,
+        upper: &mut UpperLayers,
+        from: Peer,
+        message: &Message<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        match message {
+            Message::Election(message) => {
+                upper.election.on_message(from, message, LeaseTrailer::default(), peers, cx)
+            }
+            Message::WithSummary(message, trailer) => {
+                let trailer = if upper.supports_lock_summaries { *trailer } else { LeaseTrailer::default() };
+                upper.election.on_message(from, message, trailer, peers, cx)
+            }
+            Message::Locks(message) => upper.locks_mut(cx).on_message(from, message, peers, cx),
+            Message::Registers(wire::Registers::RegisterBatch(batch)) => {
+                let (registers, services) = upper.register_services(peers);
+                registers.on_batch(from.id, *batch, services, cx)
+            }
+            Message::Requests(wire::Requests::ChannelFrame(frame)) => {
+                let (requests, services) = upper.request_services(peers);
+                requests.on_frame(from.id, frame, &services, cx)
+            }
+            _ => {}
+        }
+    }
+
+    fn on_signal(&self, upper: &mut UpperLayers, signal: Signal, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        match signal {
+            Signal::Started => upper.election.on_started(peers.epoch(), cx),
+            Signal::MemberKnown(id) => {
+                upper.requests.on_member_changed();
+                if let Some(boot) = peers.ended_boot(id) {
+                    upper.locks_mut(cx).on_process_ended(id, boot, peers, cx);
+                }
+            }
+            Signal::MemberShown(_) | Signal::MemberGone(_) | Signal::MemberBack => {
+                upper.requests.on_member_changed()
+            }
+            Signal::MemberLeft(id) => {
+                upper.election.on_member_left(id, peers, cx);
+                upper.locks_mut(cx).on_member_left(id, peers, cx);
+            }
+            Signal::GenerationReplaced => upper.locks_mut(cx).on_generation_replaced(cx),
+            Signal::TokenUsed(token) => upper.election.on_token_used(token, peers, cx),
+            Signal::Fenced(fence) => upper.locks_mut(cx).on_fenced(fence, cx),
+            Signal::HandOver(successor) => upper.hand_over(successor, peers, cx),
+            Signal::RegisterUse(fact) => {
+                let generation = upper.quorum.rosters.local.roster_ref.known_generation();
+                upper.registers.on_use_reported(fact, generation);
+            }
+            Signal::RollCall => {
+                upper.election.call_roll(peers, cx);
+                upper.registers.call_roll();
+            }
+            Signal::Stopped => {
+                upper.election.on_stopped(cx.now);
+                upper.locks_mut(cx).on_stopped(peers, cx);
+                let (requests, services) = upper.request_services(peers);
+                requests.on_stopped(&services, cx);
+            }
+            _ => {}
+        }
+    }
+
+    fn prepare_roster_tick(&self, upper: &mut UpperLayers, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<u64> {
+        upper.pass_replicas_to_quorum(peers, cx);
+        upper.election.leads(cx.config, cx.now)
+    }
+
+    fn on_tick(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
+        let peers = node.membership.peers();
+        let upper = node.upper.get_mut();
+        upper.election.on_tick(peers, cx);
+        upper.locks_mut(cx).on_tick(peers, cx);
+        node.follow_shards(Shards::on_tick, cx);
+    }
+
+    fn on_stored(&self, node: &mut Subsystems, slot: Slot, serial: u64, cx: &mut Ctx<'_>) {
+        let peers = node.membership.peers();
+        let upper = node.upper.get_mut();
+        if slot == Slot::Ballot {
+            return upper.election.on_stored(serial, peers, cx);
+        }
+
+        let (registers, services) = upper.register_services(peers);
+        registers.on_stored(slot, serial, services, cx);
+    }
+
+    fn follow_named_voters(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
+        node.upper.get_mut().quorum.follow_named_voters(node.membership.peers(), cx);
+    }
+
+    fn follow_generation(&self, node: &mut Subsystems) {
+        let (registers, services) = node.upper.get_mut().register_services(node.membership.peers());
+        registers.follow_generation(services);
+    }
+
+    fn follow_leadership(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
+        if cx.config.election.mode != ElectionMode::Off {
+            // A leader that has no lock tokens left needs a new lease (rule E21).
+            if node.upper.get().locks().is_out_of_tokens() {
+                node.upper.get_mut().election.step_down(node.membership.peers(), cx);
+                node.drain_signals(cx);
+            }
+            node.follow_election(cx);
+        }
+
+        node.follow_registers(cx);
+        if node.upper.get().quorum.has_roster() {
+            node.publish_register_use(cx);
+            node.upper.get_mut().follow_leader(false, node.membership.peers(), cx);
+        }
+    }
+
+    fn follow_work(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
+        node.follow_shards(Shards::follow, cx);
+        node.follow_requests(cx);
+        node.upper.get_mut().requests.flush(node.membership.peers(), cx);
+    }
+
+    fn follow_admin(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) -> bool {
+        node.follow_admin(cx)
+    }
+
+    fn step_down(&self, upper: &mut UpperLayers, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        upper.election.step_down(peers, cx);
+    }
+
+    fn leave(&self, node: &mut Subsystems, step: LeaveStep, cx: &mut Ctx<'_>) -> bool {
+        let peers = node.membership.peers();
+        let upper = node.upper.get_mut();
+        match step {
+            LeaveStep::Poll => {
+                node.follow_requests(cx);
+                node.follow_registers(cx);
+                false
+            }
+            LeaveStep::DrainShards => {
+                node.follow_shards(Shards::drain, cx);
+                !node.upper.get().shards.are_drained()
+            }
+            LeaveStep::ReleaseLocks => upper.locks_mut(cx).begin_leave(peers, cx),
+            LeaveStep::FinishRequests => {
+                let has_register_requests = upper.registers.begin_leave();
+                let (requests, services) = upper.request_services(peers);
+                requests.begin_leave(&services, cx) || has_register_requests
+            }
+            LeaveStep::ReleaseLease => {
+                upper.locks_mut(cx).on_stopped(peers, cx);
+                upper.prepare_handover(cx);
+                upper.election.step_down(peers, cx);
+                upper.election.delays_release()
+            }
+            LeaveStep::Finish => {
+                upper.election.send_delayed_release(peers, cx);
+                if peers.phase() == Phase::Running {
+                    upper.election.save_state(peers, cx);
+                }
+                false
+            }
+            LeaveStep::RejectUnsent => {
+                let (requests, services) = upper.request_services(peers);
+                requests.reject_unsent(&services, cx);
+                false
+            }
+        }
+    }
+}
+
+impl Subsystems {
+    /// Runs a command for a shard set or its requests. These are the last commands that a layer can have.
+    fn on_shard_command(&mut self, command: Command, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
+        let peers = self.membership.peers();
+        let upper = self.upper.get_mut();
+        match command {
+            Command::OpenShards(_) if upper.leave.is_some() => Err(Rejected::Leaving),
+            Command::OpenShards(options) => {
+                let (shards, services) = upper.shard_services(&self.membership, cx);
+                shards.open(options, &services, cx)
+            }
+            Command::ReleaseShard { set, shard, token } => {
+                let (shards, mut services) = upper.shard_services(&self.membership, cx);
+                Ok(shards.release(&set, shard, token, &mut services, cx))
+            }
+            Command::AbandonShard { set, shard, token } => {
+                upper.locks_mut(cx);
+                Ok(upper.shards.abandon(&set, shard, token, cx))
+            }
+            Command::CloseShards(set) => Ok(upper.shards.close(&set, cx)),
+            Command::Request(request) => {
+                let (requests, services) = upper.request_services(peers);
+                requests.submit(&request, &services, cx)
+            }
+            Command::CancelRequest(id) => {
+                let (requests, services) = upper.request_services(peers);
+                Ok(requests.cancel(id, &services, cx))
+            }
+            Command::TakeRequest { set, shard, token } => {
+                let (requests, services) = upper.request_services(peers);
+                Ok(requests.take(&Destination::Shard { set, shard }, token, services.routes, cx))
+            }
+            Command::AnswerRequest { id, reply } => Ok(upper.requests.answer(id, reply, cx.now)),
+            _ => Err(Rejected::MissingLayer),
+        }
+    }
+
+    fn follow_shards(&mut self, call: fn(&mut Shards, &mut Services<'_>, &mut Ctx<'_>), cx: &mut Ctx<'_>) {
+        if !self.upper.get().shards.is_idle() {
+            let (shards, mut services) = self.upper.get_mut().shard_services(&self.membership, cx);
+            call(shards, &mut services, cx);
+        }
+    }
+
+    pub(super) fn follow_requests(&mut self, cx: &mut Ctx<'_>) {
+        let UpperLayers { requests, queries, .. } = self.upper.get();
+        if requests.is_active() || queries.has_request_events() {
+            let (requests, mut services) = self.upper.get_mut().request_services(self.membership.peers());
+            requests.follow(&mut services, cx);
+        }
+    }
+
+    fn follow_registers(&mut self, cx: &mut Ctx<'_>) {
+        if cx.config.election.mode != ElectionMode::Lease && !self.upper.get().registers.is_active() {
+            return;
+        }
+
+        let (registers, services) = self.upper.get_mut().register_services(self.membership.peers());
+        registers.follow(services, cx);
+
+        let UpperLayers { registers, broadcast, .. } = self.upper.get_mut();
+        while let Some((to, batch)) = registers.pop_transfer() {
+            broadcast.send_transfer(to, batch, cx);
+        }
+
+        // The registers can make the leader step down, which the application must learn in the same event.
+        if !cx.signals.is_empty() && cx.config.election.mode == ElectionMode::Lease {
+            self.drain_signals(cx);
+            self.follow_election(cx);
+        }
+        self.drain_signals(cx);
+    }
+
+    /// Stores and advertises whether the cluster has had registers (rule I7).
+    fn publish_register_use(&mut self, cx: &mut Ctx<'_>) {
+        let registers = &mut self.upper.get_mut().registers;
+
+        // A driver may configure an idle node before its disk is ready.
+        if self.membership.members.phase() != Phase::Idle {
+            registers.store_use(cx);
+        }
+        if self.membership.members.set_register_use(registers.known_use()) {
+            self.membership.members.publish_change(cx);
+            self.drain_signals(cx);
+        }
+    }
+
+    fn follow_election(&mut self, cx: &mut Ctx<'_>) {
+        let upper = self.upper.get_mut();
+        if let Some(successor) = upper.election.successor_for_retirement(self.membership.peers(), cx) {
+            upper.hand_over(successor, self.membership.peers(), cx);
+        }
+
+        let UpperLayers { quorum, election, .. } = upper;
+        election.is_impaired = self.unconfirmed.has_stalled_registers(cx.config.election.lease, cx.now);
+        let quorum_state = quorum.view(&self.membership).quorum_state();
+        let peers = self.membership.peers();
+        election.follow(quorum_state, &quorum.rosters.local, peers, cx);
+        if election.may_be_founder(cx) && quorum.rosters.is_founder(peers) {
+            election.on_founded(cx.now);
+        }
+        election.report_abstention(peers, cx);
+        self.drain_signals(cx);
+    }
+}
+
+impl UpperLayers {
+    pub(super) fn change_roster(
+        &mut self,
+        change: RosterChange,
+        evidence: Evidence,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
+        self.pass_replicas_to_quorum(peers, cx);
+        self.quorum.rosters.change(change, evidence, self.election.leads(cx.config, cx.now), peers, cx)
+    }
+
+    /// Passes the replica set of the registers to the roster, which may be about to change.
+    fn pass_replicas_to_quorum(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+        let me = self.quorum.rosters.local.me;
+        if peers.gives_up_vote(me) {
+            self.quorum.rosters.is_register_replica = self.registers.replica_set().contains(&me);
+        }
+
+        if self.lease(cx).is_some() {
+            let (registers, services) = self.register_services(peers);
+            self.quorum.rosters.register_replicas = registers.replicas(services, cx.config, cx.now);
+        }
+    }
+
+    fn lock(
+        &mut self,
+        name: &str,
+        terms: LockTerms,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
+        self.follow_leader(true, peers, cx);
+        if self.leave.is_some_and(Leave::is_releasing_locks) {
+            return Err(Rejected::Leaving);
+        }
+
+        self.shards.reject_reserved_lock(name)?;
+        self.quorum.require_lock_support(peers, cx)?;
+        self.locks_mut(cx).lock(name, terms, peers, cx)
+    }
+}

@@ -1,0 +1,303 @@
+//! Routes events to the data layer: broadcasts, queries, member maps and the KV store.
+
+#![expect(clippy::wildcard_enum_match_arm, reason = "the other layers handle the remaining events")]
+
+use super::Subsystems;
+use super::layers::{DataLayer, Present};
+use super::upper::UpperLayers;
+use crate::api::boot::{Boot, Phase};
+use crate::api::command::{Answer, Command, Unchanged};
+use crate::base::id::Slot;
+use crate::base::time::Time;
+use crate::config::Config;
+use crate::context::{Ctx, Signal};
+use crate::error::{ConfigError, Rejected};
+use crate::kv::Kv;
+use crate::link::{DatagramFiller, Packed};
+use crate::reconcile::{FRONTIERS, KV, KV_RECENT, MARKS, Peer, TABLES};
+use crate::swim::Peers;
+use crate::wire::{KvEntries, Message, Scuttle};
+
+impl DataLayer for Present {
+    fn restore(
+        &self,
+        upper: &mut UpperLayers,
+        boot: &Boot,
+        config: &Config,
+        now: Time,
+    ) -> Result<(), ConfigError> {
+        upper.store.restore_slots(boot)?;
+        upper.kv.restore(boot, config, now)
+    }
+
+    fn on_command(
+        &self,
+        node: &mut Subsystems,
+        command: Command,
+        cx: &mut Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
+        let peers = node.membership.peers();
+        let UpperLayers { broadcast, store, kv, queries, shards, .. } = node.upper.get_mut();
+        if let Command::Write(writes) | Command::WriteIfChanged(writes) = &command {
+            shards.reject_reserved_keys(writes)?;
+        }
+
+        match command {
+            Command::Broadcast(message) => broadcast.submit(&message, peers, cx),
+            Command::Write(writes) => store.write(&writes, Unchanged::Write, peers, cx),
+            Command::WriteIfChanged(writes) => store.write(&writes, Unchanged::Skip, peers, cx),
+            Command::Kv(writes) => kv.write(&writes, Unchanged::Write, peers, cx),
+            Command::KvIfChanged(writes) => kv.write(&writes, Unchanged::Skip, peers, cx),
+            Command::Query(query) => {
+                let payload = queries.encode(&query)?;
+                let id = broadcast.send_query(payload, peers, cx)?;
+                queries.on_sent(id, &query, peers, cx);
+                Ok(Answer::Querying(id))
+            }
+            Command::QueryTo { members, query } => queries.start_direct(&members, query, peers, cx),
+            Command::CancelQuery(query) => Ok(queries.cancel(query, cx)),
+            Command::Respond { query, response } => queries.respond(query, response, peers, cx),
+            other => node.layers.coordination.on_command(node, other, cx),
+        }
+    }
+
+    fn on_message(
+        &self,
+        upper: &mut UpperLayers,
+        from: Peer,
+        message: &Message<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        match message {
+            Message::Reconcile(message) => match message.table() {
+                FRONTIERS => upper.store.on_reconcile(from, message, cx),
+                MARKS => upper.broadcast.on_reconcile(from, message, cx),
+                KV => {
+                    let is_busy = upper.broadcast.is_repairing(from.id, cx.now)
+                        || upper.kv_mut(cx.now).is_repaired_by_another(from.id, cx.now);
+                    if is_busy {
+                        cx.stats.requests_ignored += 1;
+                    } else {
+                        upper.kv.on_reconcile(from, message, peers, cx);
+                    }
+                }
+                KV_RECENT => {
+                    let has_queued_response = upper.broadcast.is_repairing(from.id, cx.now);
+                    upper.kv.on_sync_message(from, message, has_queued_response, peers, cx)
+                }
+                _ => cx.stats.ignored_unknown += 1,
+            },
+            Message::Gossip(message) => upper.broadcast.on_message(from, message, peers, cx),
+            Message::Queries(message) => upper.queries.on_message(from, message, peers, cx),
+            Message::Scuttle(Scuttle::Pull(_)) if upper.broadcast.is_repair_overdue(from.id, cx) => {
+                cx.stats.requests_ignored += 1;
+            }
+            Message::Scuttle(message) => upper.store.on_message(from, message, peers, cx),
+            _ => {}
+        }
+    }
+
+    fn on_roots(
+        &self,
+        node: &mut Subsystems,
+        from: Peer,
+        message: &Message<'_>,
+        roots: [u64; TABLES],
+        cx: &mut Ctx<'_>,
+    ) {
+        let peers = node.membership.peers();
+        let upper = node.upper.get_mut();
+        upper.broadcast.on_high_water_root_hash(from, roots[usize::from(MARKS)], peers, cx);
+        upper.store.on_root_hash(from, roots[usize::from(FRONTIERS)], peers, cx);
+        upper.kv_mut(cx.now).on_root_hash(from, message.kv_root(), peers, cx);
+    }
+
+    fn on_signal(&self, upper: &mut UpperLayers, signal: Signal, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let UpperLayers { broadcast, store, kv, queries, .. } = upper;
+        match signal {
+            Signal::Started => {
+                broadcast.on_started(peers, cx);
+                store.on_started(peers, cx);
+                kv.on_started(peers, cx);
+            }
+            Signal::FirstContact => {
+                broadcast.on_first_contact(peers, cx);
+                kv.on_first_contact(cx);
+            }
+            Signal::MemberKnown(id) => {
+                broadcast.on_member_known(id, peers, cx);
+                store.on_member_epoch(id, peers, cx);
+                // The member's map is now visible to readers, even if the member has failed.
+                store.mark_all_changed(id);
+            }
+            Signal::MemberEpoch(id) => store.on_member_epoch(id, peers, cx),
+            Signal::MemberShown(id) => store.mark_all_changed(id),
+            Signal::MemberLeft(id) => store.on_member_left(id),
+            Signal::MemberGone(id) => {
+                broadcast.on_member_gone(id, peers, cx);
+                store.on_member_gone(id, peers);
+                kv.on_member_gone(id);
+                queries.on_member_gone(id, cx);
+            }
+            Signal::MemberBack => {
+                broadcast.on_member_returned(peers, cx);
+                store.on_member_returned(cx);
+                kv.on_member_returned(cx);
+            }
+            Signal::MemberExpired(id) => {
+                broadcast.on_member_expired(id, peers, cx);
+                store.on_member_expired(id);
+                queries.on_member_expired(id);
+            }
+            Signal::Duplicate => broadcast.on_duplicate(),
+            Signal::NewEpoch(epoch) => {
+                broadcast.on_new_epoch(epoch, cx);
+                store.on_new_epoch(epoch, peers, cx);
+                kv.on_new_epoch(epoch);
+            }
+            Signal::Stopped => {
+                broadcast.on_stopped(peers, cx);
+                store.on_stopped(cx);
+                kv.on_stopped(cx);
+                queries.on_stopped(cx);
+            }
+            _ => {}
+        }
+    }
+
+    fn on_tick(&self, upper: &mut UpperLayers, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        upper.broadcast.on_tick(peers, cx);
+        upper.store.on_tick(upper.broadcast.send_delay(cx.now), peers, cx);
+        upper.kv_mut(cx.now).on_tick(peers, cx);
+        upper.queries.on_tick(peers, cx);
+    }
+
+    fn on_stored(&self, node: &mut Subsystems, slot: Slot, serial: u64, cx: &mut Ctx<'_>) {
+        let peers = node.membership.peers();
+        let upper = node.upper.get_mut();
+        if slot == Slot::SeenSet {
+            return upper.broadcast.on_stored(serial, peers, cx);
+        }
+
+        upper.kv.on_stored(slot, serial, cx);
+        upper.quorum.rosters.on_kv_stored(slot, serial);
+        // A node that has stopped starts no further write.
+        if !matches!(peers.phase(), Phase::Left | Phase::Ended) {
+            upper.kv.clear_outdated_slots(cx);
+        }
+    }
+
+    fn follow_roster(&self, upper: &mut UpperLayers, cx: &mut Ctx<'_>) {
+        let roster_ref = upper.quorum.rosters.local.roster_ref;
+        upper.store.follow_roster(roster_ref, cx);
+        upper.kv.follow_roster(roster_ref);
+    }
+
+    fn discard_withheld(&self, upper: &mut UpperLayers, cx: &mut Ctx<'_>) {
+        let before = cx.out.len();
+        upper.kv.discard_withheld(cx);
+        upper.quorum.rosters.await_kv_writes(cx.out.writes(before));
+
+        if let Some(write) = upper.store.discard_withheld(cx) {
+            upper.quorum.rosters.disk.await_map(write);
+        }
+    }
+
+    fn try_start_sync(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
+        node.upper.get_mut().kv.try_start_sync(node.membership.peers(), cx);
+    }
+
+    fn exchange_payloads(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
+        let peers = node.membership.peers();
+        let upper = node.upper.get_mut();
+        if upper.store.has_outgoing() || upper.kv.has_outgoing() || upper.broadcast.has_store_payloads() {
+            upper.exchange_store_payloads(peers, cx);
+        }
+
+        while let Some((id, age, bytes)) = upper.broadcast.pop_query() {
+            upper.queries.on_broadcast(id, age, &bytes, peers, cx);
+        }
+    }
+
+    fn flush(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
+        let UpperLayers { broadcast, store, kv, .. } = node.upper.get_mut();
+        if store.has_changes() {
+            store.notify_changes(cx);
+        }
+        if kv.has_changes() {
+            kv.notify_changes(cx);
+        }
+        if broadcast.has_queued() {
+            broadcast.flush(node.membership.peers(), cx);
+        }
+    }
+
+    fn flush_all(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
+        let peers = node.membership.peers();
+        let upper = node.upper.get_mut();
+        upper.exchange_store_payloads(peers, cx);
+        upper.broadcast.flush_all(peers, cx);
+    }
+
+    fn pack(
+        &self,
+        upper: &mut UpperLayers,
+        datagram: &mut DatagramFiller<'_>,
+        allowance: usize,
+        now: Time,
+    ) -> Packed {
+        let receiver = datagram.receiver();
+        let mut remaining = allowance;
+        upper.broadcast.pack(receiver, now, |message| datagram.push(message, &mut remaining));
+
+        let bytes = allowance - remaining;
+        upper.broadcast.on_packed(receiver, bytes);
+        Packed { bytes, wants_more: upper.broadcast.has_queued_for(receiver) }
+    }
+
+    fn persist(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
+        let upper = node.upper.get_mut();
+        upper.broadcast.persist(node.membership.peers(), cx);
+        upper.store.persist(cx);
+        upper.kv.persist_on_stop(cx);
+    }
+
+    fn begin_hand_over(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) -> bool {
+        node.upper.get_mut().kv.hand_over(node.membership.peers(), cx)
+    }
+
+    fn close_hand_over(&self, upper: &mut UpperLayers, cx: &mut Ctx<'_>) {
+        upper.kv.close_hand_over(cx);
+    }
+}
+
+impl UpperLayers {
+    /// Returns the KV store for an event that can start a reconciliation. The store is first informed of
+    /// running transfers, which postpone reconciliation (rule C17).
+    fn kv_mut(&mut self, now: Time) -> &mut Kv {
+        self.kv.update_postponement(self.broadcast.repair_source(now), self.broadcast.flow(now), now);
+        &mut self.kv
+    }
+
+    /// Passes received store payloads to the member maps and the KV store, and broadcasts their outgoing
+    /// payloads.
+    fn exchange_store_payloads(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let Self { broadcast, store, kv, .. } = self;
+        while let Some((from, id, bytes)) = broadcast.pop_store_payload() {
+            if KvEntries::are_in(bytes) {
+                kv.on_store_payload(from, id, bytes, peers, cx);
+            } else {
+                store.on_segment(from, id, bytes, peers, cx);
+            }
+        }
+
+        let flow = broadcast.flow(cx.now);
+        store.flush(flow, peers, cx);
+        kv.flush(flow, peers, cx);
+        while let Some(payload) = store.pop_outgoing().or_else(|| kv.pop_outgoing()) {
+            broadcast.send_store_payload(&payload, peers, cx);
+        }
+        broadcast.evict_store_payloads(cx);
+    }
+}

@@ -1,0 +1,343 @@
+//! The subsystems above membership, and a cached summary of their idle state.
+//!
+//! In the steady state most events are pings and acks, which affect only membership. Confirming that would
+//! take a dozen reads from the other subsystems, each a possible cache miss. The results are therefore stored
+//! together, and stay valid until one of these subsystems is modified.
+
+use serde::{Deserialize, Serialize};
+
+use super::leave::Leave;
+use crate::admin::Admin;
+use crate::api::boot::{Boot, Phase};
+use crate::api::command::Answer;
+use crate::base::deadlines::soonest;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::broadcast::Broadcast;
+use crate::config::{Config, ElectionMode};
+use crate::context::Ctx;
+use crate::election::Election;
+use crate::error::{ConfigError, Rejected};
+use crate::kv::Kv;
+use crate::locks::{self, Locks};
+use crate::query::Queries;
+use crate::quorum::Quorum;
+use crate::reconcile::TABLES;
+use crate::registers::{self, Registers};
+use crate::requests::{self, Requests, Routes};
+use crate::shards::{Services, Shards};
+use crate::store::Store;
+use crate::swim::{Membership, Peers};
+use crate::wire::KvSummary;
+
+/// The subsystems above membership.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct UpperLayers {
+    pub(crate) broadcast: Broadcast,
+    pub(crate) store: Store,
+    pub(crate) kv: Kv,
+    pub(crate) queries: Queries,
+    pub(crate) quorum: Quorum,
+    pub(crate) election: Election,
+    pub(crate) shards: Shards,
+    pub(crate) requests: Requests,
+    pub(crate) registers: Registers,
+    pub(super) admin: Admin,
+    pub(super) leave: Option<Leave>,
+    /// Private, so that every change passes through [`UpperLayers::locks_mut`].
+    locks: Locks,
+    /// False if this node imitates a release without lock summaries and TTLs.
+    pub(super) supports_lock_summaries: bool,
+}
+
+/// The subsystems above membership, with values that are cached while those subsystems are idle. Any mutable
+/// access invalidates the cache.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct CachedUpperLayers {
+    /// The cached values, if the upper layers are idle. They can be recomputed, so they are not serialised.
+    #[serde(skip)]
+    idle: Option<IdleSummary>,
+    layers: UpperLayers,
+}
+
+/// The values that are cached while the upper layers are idle. Idle layers have no pending messages or
+/// notices, and are unaffected by an exchange with a member that has identical tables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct IdleSummary {
+    /// The earliest deadline of any upper layer.
+    wake: Option<Time>,
+    /// The root hashes of the tables. The entry for the member table is 0.
+    roots: [u64; TABLES],
+    kv: KvSummary,
+}
+
+impl CachedUpperLayers {
+    pub(super) fn new(boot: &Boot, epoch: u64, config: &Config, now: Time) -> Result<Self, ConfigError> {
+        let quorum = Quorum::new(boot, &config.cluster)?;
+        let layers = UpperLayers {
+            broadcast: Broadcast::new(boot, epoch, config)?,
+            store: Store::new(boot, epoch, config),
+            kv: Kv::new(boot, epoch, now),
+            queries: Queries::new(boot),
+            quorum,
+            election: Election::new(boot, epoch, config, now)?,
+            shards: Shards::default(),
+            requests: Requests::default(),
+            registers: Registers::default(),
+            admin: Admin::default(),
+            leave: None,
+            locks: Locks::new(boot),
+            supports_lock_summaries: true,
+        };
+        Ok(Self { idle: None, layers })
+    }
+
+    pub(crate) const fn get(&self) -> &UpperLayers {
+        &self.layers
+    }
+
+    /// Returns the upper layers for modification, and invalidates the idle summary.
+    pub(crate) const fn get_mut(&mut self) -> &mut UpperLayers {
+        self.idle = None;
+        &mut self.layers
+    }
+
+    /// Recomputes the idle summary at the end of an event.
+    pub(super) fn refresh_idle_summary(&mut self, config: &Config) {
+        if self.idle.is_none() {
+            self.idle = self.layers.idle_summary(config);
+        }
+    }
+
+    /// Checks the invariants of the upper layers, and that the idle summary is current.
+    pub(crate) fn check(&self, config: &Config) {
+        let UpperLayers { broadcast, store, kv, queries, quorum, election, locks, .. } = &self.layers;
+        broadcast.check(config);
+        store.check();
+        kv.check();
+        queries.check();
+        quorum.check();
+        election.check();
+        locks.check();
+        self.layers.shards.check();
+        self.layers.requests.check();
+        self.layers.registers.check();
+        self.layers.admin.check();
+
+        assert!(
+            self.idle.is_none() || self.idle == self.layers.idle_summary(config),
+            "the idle summary is current"
+        );
+    }
+
+    pub(super) const fn is_idle(&self) -> bool {
+        self.idle.is_some()
+    }
+
+    pub(super) fn next_wake(&self) -> Option<Time> {
+        self.idle.map_or_else(|| self.layers.next_wake(), |idle| idle.wake)
+    }
+
+    /// Returns the root hashes by table number. The entry for the member table is 0.
+    pub(super) fn roots(&self) -> [u64; TABLES] {
+        self.idle.map_or_else(|| self.layers.roots(), |idle| idle.roots)
+    }
+
+    /// Returns the root hash and sync state that this node advertises for its KV store.
+    pub(crate) fn kv_root(&self) -> KvSummary {
+        self.idle.map_or_else(|| self.layers.kv.root(), |idle| idle.kv)
+    }
+
+    /// Whether the upper layers are idle, and stay idle after a ping or an ack with these root hashes.
+    pub(super) fn stays_idle_after(&self, roots: [u64; TABLES], kv: KvSummary) -> bool {
+        self.idle.is_some_and(|idle| {
+            let is_kv_in_sync = idle.kv == KvSummary::Absent || kv == KvSummary::Absent || kv == idle.kv;
+            is_kv_in_sync && idle.roots[1..] == roots[1..]
+        })
+    }
+}
+
+impl UpperLayers {
+    fn idle_summary(&self, config: &Config) -> Option<IdleSummary> {
+        let Self { broadcast, store, kv, quorum, .. } = self;
+        // With a roster or an election, the upper layers must inspect the view after each event.
+        let is_idle = !quorum.has_roster()
+            && !quorum.is_bootstrapping()
+            && self.shards.is_idle()
+            && !self.registers.is_active()
+            && self.leave.is_none()
+            && self.admin.jobs.is_empty()
+            && config.election.mode == ElectionMode::Off
+            && broadcast.is_idle()
+            && store.is_idle()
+            && kv.is_idle();
+        is_idle.then(|| IdleSummary { wake: self.next_wake(), roots: self.roots(), kv: kv.root() })
+    }
+
+    fn next_wake(&self) -> Option<Time> {
+        let tables = soonest(self.store.next_wake(), self.kv.next_wake());
+        let messages = soonest(self.broadcast.next_wake(), self.queries.next_wake());
+        let work = soonest(self.shards.next_wake(), self.leave.and_then(Leave::next_wake));
+        let work = soonest(work, soonest(self.requests.next_wake(), self.registers.next_wake()));
+        let work = soonest(work, self.admin.next_wake());
+        soonest(soonest(messages, tables), soonest(work, self.next_coordination_wake()))
+    }
+
+    /// Returns the earliest deadline of the locks, the quorum and the election.
+    pub(super) fn next_coordination_wake(&self) -> Option<Time> {
+        soonest(self.locks.next_wake(), soonest(self.quorum.next_wake(), self.election.next_wake()))
+    }
+
+    const fn roots(&self) -> [u64; TABLES] {
+        [0, self.store.root(), self.broadcast.high_water_root_hash()]
+    }
+
+    pub(crate) fn drop_summaries(&mut self) {
+        self.supports_lock_summaries = false;
+        self.election.forget_prior_state();
+        self.locks.ignore_ttls();
+    }
+
+    pub(crate) fn shrink_limits(&mut self) {
+        self.locks.shrink_limits();
+        self.queries.shrink_limits();
+        self.kv.shrink_limits();
+        self.registers.shrink_limits();
+    }
+
+    pub(crate) const fn locks(&self) -> &Locks {
+        &self.locks
+    }
+
+    /// Returns the locks, after dropping all lock state that has expired or belongs to an ended lease. Every
+    /// access repeats this check, because a lease can expire during a pause or be given up in the middle of
+    /// an event (rule E19).
+    pub(super) fn locks_mut(&mut self, cx: &mut Ctx<'_>) -> &mut Locks {
+        self.locks.expire(self.lease(cx), cx);
+        &mut self.locks
+    }
+
+    /// Returns the shard sets and the subsystems that they use. Expired locks are dropped first.
+    pub(super) fn shard_services<'a>(
+        &'a mut self,
+        membership: &'a Membership,
+        cx: &mut Ctx<'_>,
+    ) -> (&'a mut Shards, Services<'a>) {
+        self.locks_mut(cx);
+        let Self { shards, quorum, store, locks, .. } = self;
+        let has_leader = locks.knows_leader() && quorum.rosters.require_leases().is_ok();
+        (shards, Services { membership, quorum, store, locks, has_leader })
+    }
+
+    /// Returns the requests and the subsystems that they use. Tokens are checked against the clock, so expired
+    /// locks need not be dropped first.
+    pub(super) const fn request_services<'a>(
+        &'a mut self,
+        peers: Peers<'a>,
+    ) -> (&'a mut Requests, requests::Services<'a>) {
+        let Self { requests, shards, locks, queries, quorum, admin, .. } = self;
+        let me = quorum.rosters.local.me;
+        let routes = Routes { me, leader: admin.leader, shards, locks: locks::View { locks } };
+        (requests, requests::Services { peers, routes, queries })
+    }
+
+    /// Returns the registers and the subsystems that they use.
+    pub(super) const fn register_services<'a>(
+        &'a mut self,
+        peers: Peers<'a>,
+    ) -> (&'a mut Registers, registers::Services<'a>) {
+        let Self { registers, quorum, election, locks, .. } = self;
+        (registers, registers::Services::new(peers, quorum, election, locks))
+    }
+
+    /// Returns the token of this node's lease if it is valid now. A bully leader has no lease.
+    pub(super) fn lease(&self, cx: &Ctx<'_>) -> Option<u64> {
+        if cx.config.election.mode == ElectionMode::Lease {
+            self.election.leads(cx.config, cx.now)
+        } else {
+            None
+        }
+    }
+
+    /// Passes the current leader to the lock subsystem, if needed. On the leader, also passes the summary of
+    /// held locks to the election, and the voters' acknowledgement to the lock subsystem (rule E24).
+    pub(super) fn follow_leader(&mut self, is_needed: bool, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let lease = self.lease(cx);
+        if is_needed || lease.is_some() || !self.locks.is_idle() || !self.shards.is_idle() {
+            let leader = self.election.leader(peers, cx);
+            let inherited =
+                || self.election.take_inherited().map(|inherited| (inherited.summary, inherited.age));
+            self.locks.follow(lease, inherited, cx);
+            self.locks.follow_leader(leader, peers, cx);
+        }
+
+        if self.election.delays_release() {
+            self.pass_lock_summary_to_election(cx);
+        }
+
+        // Loop, because a sole voter acknowledges the lock summary immediately, and the resulting grants can
+        // change the summary again.
+        while lease.is_some() {
+            self.pass_lock_summary_to_election(cx);
+            let version = if self.supports_lock_summaries {
+                self.election.publish_summary(peers, cx)
+            } else {
+                u64::MAX
+            };
+            if !self.locks_mut(cx).on_acknowledged(version, peers, cx) {
+                break;
+            }
+        }
+    }
+
+    fn pass_lock_summary_to_election(&mut self, cx: &mut Ctx<'_>) {
+        if self.supports_lock_summaries
+            && let Some((version, summary)) = self.locks_mut(cx).take_summary(cx)
+        {
+            self.election.set_summary(version, &summary);
+        }
+    }
+
+    /// Removes the locks without a holder from the summary of held locks before the lease is released. The
+    /// next leader can then grant these locks without waiting. The release also waits for the unlocks that may be on
+    /// their way (rule E35).
+    pub(super) fn prepare_handover(&mut self, cx: &mut Ctx<'_>) {
+        self.locks_mut(cx).cancel_pending_grants();
+        self.pass_lock_summary_to_election(cx);
+        if self.supports_lock_summaries && self.lease(cx).is_some() {
+            self.election.delay_release(self.locks.begin_closing());
+        }
+    }
+
+    /// Passes the lease to another voter. This node remains a candidate.
+    pub(super) fn hand_over(&mut self, successor: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        self.prepare_handover(cx);
+        self.election.hand_over(successor, peers, cx);
+    }
+
+    /// Declares that the cluster is new, so this node need not wait for earlier leases and locks to expire
+    /// (rule E25).
+    pub(super) fn declare_new_cluster(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) -> Result<Answer, Rejected> {
+        if peers.phase() != Phase::Idle || self.quorum.rosters.is_restored || self.election.has_ballot() {
+            return Err(Rejected::NotNew);
+        }
+
+        if self.supports_lock_summaries {
+            self.election.declare_new_cluster(cx.now);
+        }
+        self.quorum.is_new_cluster = true;
+        self.kv.is_new_cluster = true;
+        Ok(Answer::Done)
+    }
+
+    pub(super) fn on_seed(&mut self, seed: [u8; 32]) {
+        self.broadcast.on_seed(seed);
+        self.store.on_seed(seed);
+        self.kv.on_seed(seed);
+        self.queries.on_seed(seed);
+        self.quorum.on_seed(seed);
+        self.election.on_seed(seed);
+        self.locks.on_seed(seed);
+        self.registers.on_seed(seed);
+    }
+}

@@ -1,0 +1,7 @@
+//! Everything that a member keeps on disk: its state directory, its journal and its key file.
+
+pub(crate) mod directory;
+pub mod journal;
+pub(crate) mod keyring;
+pub mod state;
+pub(crate) mod writer;

@@ -1,0 +1,119 @@
+//! The file operations of a state directory. Tests replace them to inject crashes, damage and I/O errors.
+
+use std::ffi::OsString;
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::panic::RefUnwindSafe;
+use std::path::Path;
+use std::{fmt, fs};
+
+use crate::disk::directory::{flush_dir, private_file};
+
+/// A file system. A change of a file's name is durable only after [`flush_dir`](Self::flush_dir).
+pub(super) trait FileSystem: fmt::Debug + Send + Sync + RefUnwindSafe {
+    fn exists(&self, path: &Path) -> bool;
+
+    /// Returns `None` if the file does not exist.
+    fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>>;
+
+    /// Opens a file for reading. It stays readable after its name is removed.
+    fn hold(&self, path: &Path) -> io::Result<Box<dyn HeldFile>>;
+
+    /// Returns the names of a directory's files.
+    fn list(&self, dir: &Path) -> io::Result<Vec<OsString>>;
+
+    /// Creates or truncates a file.
+    fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>>;
+
+    /// Opens an existing file for writing.
+    fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>>;
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+
+    fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()>;
+
+    fn remove(&self, path: &Path) -> io::Result<()>;
+
+    fn flush_dir(&self, path: &Path) -> io::Result<()>;
+}
+
+/// A file that is open for writing.
+pub(super) trait OpenFile {
+    fn write_at(&mut self, offset: usize, bytes: &[u8]) -> io::Result<()>;
+
+    /// Makes the content durable. After a failure, a second call can succeed without writing anything.
+    fn sync(&mut self) -> io::Result<()>;
+}
+
+/// A file that is open for reading.
+pub(super) trait HeldFile: fmt::Debug + Send {
+    fn read_all(&mut self) -> io::Result<Vec<u8>>;
+}
+
+/// The operating system's file system.
+#[derive(Debug)]
+pub(super) struct Os;
+
+impl FileSystem for Os {
+    fn exists(&self, path: &Path) -> bool {
+        path.exists()
+    }
+
+    fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
+        match fs::read(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    fn hold(&self, path: &Path) -> io::Result<Box<dyn HeldFile>> {
+        Ok(Box::new(fs::File::open(path)?))
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<OsString>> {
+        fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name())).collect()
+    }
+
+    fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
+        Ok(Box::new(private_file().create(true).truncate(true).open(path)?))
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
+        Ok(Box::new(private_file().open(path)?))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)
+    }
+
+    fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::hard_link(from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        fs::remove_file(path)
+    }
+
+    fn flush_dir(&self, path: &Path) -> io::Result<()> {
+        flush_dir(path)
+    }
+}
+
+impl OpenFile for fs::File {
+    fn write_at(&mut self, offset: usize, bytes: &[u8]) -> io::Result<()> {
+        self.seek(SeekFrom::Start(offset as u64))?;
+        self.write_all(bytes)
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        self.sync_data()
+    }
+}
+
+impl HeldFile for fs::File {
+    fn read_all(&mut self) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.rewind()?;
+        self.read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+}

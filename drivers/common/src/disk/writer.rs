@@ -1,0 +1,334 @@
+//! Writes state slots on dedicated threads, because an fsync takes milliseconds. The registers have a thread
+//! of their own, so that a commit never waits for the writes of other data.
+//!
+//! A failed write is retried, because the node requests it only once and may be waiting for it. Other slots
+//! are written in the meantime.
+//!
+//! The threads also rewrite deleted files. They check for them before each write, and every few seconds.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::ThreadId;
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use bruit_core::{Life, Slot};
+
+use crate::base::trouble::Trouble;
+use crate::disk::state::{REGISTER_SLOTS, RegisterWriter, StateDir, StateError, WrittenFiles};
+use queue::{Job, PendingWrites, Queue};
+
+mod queue;
+
+/// The interval between checks for deleted files.
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The serial number that marks a write as the driver's own. The node is not told when such a write
+/// completes.
+const INTERNAL_SERIAL: u64 = 0;
+/// The maximum time that a stopping driver waits for one disk write.
+pub(crate) const STALL_MAX: Duration = Duration::from_secs(10);
+
+/// The slots whose latest write has failed. This set outlives the [`Store`], so it also includes failures
+/// during shutdown.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Unwritten(Arc<Mutex<Failures>>);
+
+#[derive(Debug, Default)]
+struct Failures {
+    slots: BTreeSet<Slot>,
+    /// The threads for which the whole directory has failed: another process has locked it, or deleted files
+    /// cannot be rewritten. This is reported as a failed write of [`Slot::Life`].
+    directory: BTreeSet<Lane>,
+}
+
+impl Unwritten {
+    fn lock(&self) -> MutexGuard<'_, Failures> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn slots(&self) -> BTreeSet<Slot> {
+        let failures = self.lock();
+        failures.slots.iter().copied().chain(failures.directory.first().map(|_| Slot::Life)).collect()
+    }
+}
+
+/// The group of slots that one thread writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Lane {
+    General,
+    Registers,
+}
+
+impl Lane {
+    fn of(slot: Slot) -> Self {
+        if REGISTER_SLOTS.contains(&slot) { Self::Registers } else { Self::General }
+    }
+
+    fn open_files(self, dir: &StateDir) -> WrittenFiles {
+        WrittenFiles::open(dir, Slot::ALL.iter().copied().filter(|slot| Self::of(*slot) == self))
+    }
+}
+
+#[derive(Debug, Default)]
+struct Queues([Queue; 2]);
+
+impl Queues {
+    const fn of(&self, lane: Lane) -> &Queue {
+        &self.0[lane as usize]
+    }
+}
+
+type OnResult = dyn FnMut(Slot, u64, Result<(), StateError>) + Send;
+
+/// The state of one writer thread.
+struct Writer {
+    lane: Lane,
+    dir: Arc<StateDir>,
+    written: WrittenFiles,
+    /// Present only in the registers' lane.
+    registers: Option<RegisterWriter>,
+    /// The slots whose current failure has been reported.
+    reported: BTreeSet<Slot>,
+    queues: Arc<Queues>,
+    unwritten: Unwritten,
+    on_result: Arc<Mutex<OnResult>>,
+}
+
+impl Writer {
+    fn run(mut self) {
+        loop {
+            let job = self.queues.of(self.lane).next(Instant::now() + FILE_CHECK_INTERVAL);
+            self.check_files();
+
+            match job {
+                Job::Write(slot, serial, bytes) => {
+                    let result = self.write(slot, &bytes);
+                    self.finish_write(slot, serial, bytes, result);
+                }
+                Job::CheckFiles => {}
+                Job::Exit => break,
+            }
+        }
+
+        // A failed checkpoint loses nothing, because the next start replays the WAL.
+        if let Some(registers) = &mut self.registers
+            && self.dir.ensure_locked().is_ok()
+            && let Err(error) = registers.checkpoint(&self.dir)
+        {
+            self.report(Slot::RegistersLog, INTERNAL_SERIAL, Err(error));
+        }
+    }
+
+    fn pending(&self) -> MutexGuard<'_, PendingWrites> {
+        self.queues.of(self.lane).lock()
+    }
+
+    fn report(&self, slot: Slot, serial: u64, result: Result<(), StateError>) {
+        self.on_result.lock().unwrap_or_else(PoisonError::into_inner)(slot, serial, result);
+    }
+
+    /// Rewrites deleted files. If that keeps failing, only the first error is reported.
+    fn check_files(&mut self) {
+        let result = self.dir.ensure_locked().and_then(|()| {
+            let log = self.registers.as_mut().map_or(Ok(()), |writer| writer.rewrite_missing(&self.dir));
+            match self.dir.rewrite_missing(&mut self.written) {
+                removed @ Err(StateError::Removed { .. }) => log.and(removed),
+                slots => slots.and(log),
+            }
+        });
+
+        let were_removed = matches!(result, Err(StateError::Removed { .. }));
+        let mut failures = self.unwritten.lock();
+        let is_new = were_removed || failures.directory.is_empty();
+        if result.is_ok() || were_removed {
+            failures.directory.remove(&self.lane);
+        } else {
+            failures.directory.insert(self.lane);
+        }
+        drop(failures);
+
+        // The files of the other thread have probably been deleted too.
+        if were_removed {
+            for queue in &self.queues.0 {
+                queue.request_file_check();
+            }
+        }
+        if result.is_err() && is_new {
+            self.report(Slot::Life, INTERNAL_SERIAL, result);
+        }
+    }
+
+    /// Writes a slot, unless another process has taken over the directory.
+    fn write(&mut self, slot: Slot, bytes: &[u8]) -> Result<(), StateError> {
+        self.dir.ensure_locked()?;
+
+        let to_archive = std::mem::take(&mut self.pending().to_archive);
+        let archived =
+            to_archive.into_iter().try_for_each(|generation| self.dir.archive_generation(generation));
+        if archived.is_err() {
+            self.report(slot, INTERNAL_SERIAL, archived);
+        }
+
+        let needs_backup = std::mem::take(&mut self.pending().backup.is_due);
+        if let Some(registers) = &mut self.registers {
+            if needs_backup {
+                registers.back_up_before_next_write();
+            }
+            registers.write(&self.dir, slot, bytes)?;
+        } else {
+            self.dir.write(slot, bytes)?;
+        }
+
+        // From now on, the register writer rewrites the log from memory.
+        if slot == Slot::RegistersLog {
+            self.written.close(slot);
+        } else {
+            self.written.reopen(&self.dir, slot);
+        }
+        Ok(())
+    }
+
+    /// Reports the result of a write, and queues its retry if it has failed.
+    fn finish_write(&mut self, slot: Slot, serial: u64, bytes: Vec<u8>, result: Result<(), StateError>) {
+        let Err(error) = result else {
+            self.reported.remove(&slot);
+            self.unwritten.lock().slots.remove(&slot);
+            self.pending().failed.remove(&slot);
+            if serial != INTERNAL_SERIAL {
+                self.report(slot, serial, Ok(()));
+            }
+            return;
+        };
+
+        self.unwritten.lock().slots.insert(slot);
+        let is_transient = matches!(error, StateError::Io { .. } | StateError::Locked(_));
+        // `check_files` has already reported a locked directory.
+        if !matches!(error, StateError::Locked(_)) && self.reported.insert(slot) {
+            self.report(slot, serial, Err(error));
+        }
+        if is_transient {
+            self.pending().requeue(slot, serial, bytes, Instant::now());
+        }
+    }
+}
+
+/// The sending end of the queues. Dropping it waits until the queued slots are written and the directory is
+/// released.
+#[derive(Debug, Default)]
+pub(crate) struct Store {
+    queues: Arc<Queues>,
+    threads: Vec<(Lane, ThreadId)>,
+    pub(crate) unwritten: Unwritten,
+    /// Keeps the directory locked while the node runs, even if the threads have panicked.
+    pub(crate) dir: Option<Arc<StateDir>>,
+}
+
+impl Store {
+    /// Starts the threads. They call `on_result` after each successful write of a slot, and after the first
+    /// of several failed writes in a row.
+    pub(crate) fn start(
+        mut dir: StateDir,
+        on_result: impl FnMut(Slot, u64, Result<(), StateError>) + Send + 'static,
+    ) -> io::Result<Self> {
+        let mut store = Self::default();
+        for (slot, bytes) in dir.take_unwritten() {
+            store.unwritten.lock().slots.insert(slot);
+            store.queues.of(Lane::of(slot)).lock().requeue(slot, INTERNAL_SERIAL, bytes, Instant::now());
+        }
+
+        let lanes = [
+            (Lane::General, "bruit-store", Lane::General.open_files(&dir), None),
+            (
+                Lane::Registers,
+                "bruit-registers",
+                Lane::Registers.open_files(&dir),
+                Some(RegisterWriter::new(&mut dir)),
+            ),
+        ];
+        let dir = Arc::new(dir);
+        store.dir = Some(Arc::clone(&dir));
+        let on_result: Arc<Mutex<OnResult>> = Arc::new(Mutex::new(on_result));
+
+        for (lane, name, written, registers) in lanes {
+            let writer = Writer {
+                lane,
+                dir: Arc::clone(&dir),
+                written,
+                registers,
+                reported: store.unwritten.slots(),
+                queues: Arc::clone(&store.queues),
+                unwritten: store.unwritten.clone(),
+                on_result: Arc::clone(&on_result),
+            };
+
+            let end = WriterExitGuard(Arc::clone(&store.queues), lane);
+            let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
+                writer.run();
+                drop(end);
+            })?;
+            store.threads.push((lane, thread.thread().id()));
+        }
+        Ok(store)
+    }
+
+    /// Archives the files of this generation before the next write can overwrite them.
+    pub(crate) fn archive_generation(&self, generation: Life) {
+        self.queues.of(Lane::General).lock().to_archive.push(generation);
+    }
+
+    /// Backs up the register files, including the write that is already queued. Later writes wait until that
+    /// has succeeded.
+    pub(crate) fn back_up_registers(&self) {
+        self.queues.of(Lane::Registers).lock().backup.is_requested = true;
+    }
+
+    pub(crate) fn write(&self, slot: Slot, serial: u64, bytes: &[u8]) {
+        let queue = self.queues.of(Lane::of(slot));
+        queue.lock().add(slot, serial, bytes.to_vec());
+        queue.changed.notify_one();
+    }
+
+    /// Waits until the queued writes have completed. Gives up and returns `false` if one write takes longer
+    /// than `stall_max`. The directory then stays locked, because the stalled write could otherwise overwrite
+    /// the files of a restarted member.
+    pub(crate) fn close(&mut self, stall_max: Duration) -> bool {
+        for queue in &self.queues.0 {
+            queue.lock().closed = true;
+            queue.changed.notify_one();
+        }
+
+        // A writer thread must not wait for itself. It runs this code if its callback drops the last handle.
+        let threads = std::mem::take(&mut self.threads);
+        if threads.iter().any(|(_, id)| *id == thread::current().id())
+            || threads.iter().all(|(lane, _)| self.queues.of(*lane).wait_for_end(stall_max))
+        {
+            return true;
+        }
+
+        let unfinished: Vec<Slot> = self.queues.0.iter().flat_map(Queue::unfinished).collect();
+        self.unwritten.lock().slots.extend(unfinished);
+        false
+    }
+}
+
+impl Drop for Store {
+    fn drop(&mut self) {
+        if !self.close(STALL_MAX) {
+            tracing::warn!(target: "bruit::driver", "{}", Trouble::DiskHung { waited: STALL_MAX });
+        }
+    }
+}
+
+/// Signals the exit of a writer thread when dropped, even after a panic.
+struct WriterExitGuard(Arc<Queues>, Lane);
+
+impl Drop for WriterExitGuard {
+    fn drop(&mut self) {
+        let queue = self.0.of(self.1);
+        queue.lock().has_ended = true;
+        queue.changed.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,14 @@
+//! The runtime-independent parts of the handles, and the state that they share with the event loop.
+
+pub(crate) mod admin;
+pub(crate) mod lock;
+pub(crate) mod methods;
+pub(crate) mod registers;
+pub(crate) mod request;
+pub(crate) mod shards;
+pub(crate) mod shared;
+pub(crate) mod singleton;
+pub(crate) mod stats;
+pub(crate) mod tasks;
+pub(crate) mod turn;
+pub(crate) mod voters;

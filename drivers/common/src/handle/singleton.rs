@@ -1,0 +1,285 @@
+//! The runtime-independent part of a singleton: a task that runs while this member holds a lock.
+//!
+//! A driver repeats these steps: [`poll`](SingletonUse::poll) until there is a turn, run the task, and
+//! [`end_turn`](SingletonUse::end_turn).
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
+use std::time::Duration;
+
+use bruit_core::limits::NAME_BYTES_MAX;
+use bruit_core::locks::stop_grace;
+use bruit_core::shards::retry_delay;
+use bruit_core::text::quoted;
+use bruit_core::{Field, Rejected, Time};
+
+use crate::base::waiters::Topic;
+use crate::driver::{Driver, Heartbeat, IfBlocked, Supervised, finish_time};
+use crate::handle::lock::{LockUse, expiry_check_interval};
+use crate::handle::registers::RegisterClient;
+use crate::handle::shared::{Shared, WakeUp};
+use crate::handle::tasks::TaskEnd;
+use crate::monitoring::log::NO_VOTERS_HINT;
+
+/// After this many leases in which the node has rejected the lock request, the reason is logged. A new
+/// cluster rejects it for a few seconds.
+const WARNING_LEASES: u32 = 6;
+
+/// A singleton. Its state is locked after the driver, never before.
+#[derive(Debug)]
+pub struct SingletonUse<W: WakeUp> {
+    shared: Arc<Shared<W>>,
+    name: String,
+    lease: Duration,
+    ttl: Duration,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The local user of the lock, while the lock is held or requested.
+    user: Option<u64>,
+    /// The time by which the task must have ended, once the application has stopped the singleton.
+    stop_by: Option<Time>,
+    failures: u8,
+    /// The earliest time of the next lock request.
+    retry_at: Time,
+    /// The time at which a rejection of the lock request is logged.
+    warn_at: Time,
+}
+
+impl<W: WakeUp> SingletonUse<W> {
+    /// Creates a singleton, which requests its lock when it is first polled.
+    ///
+    /// # Errors
+    /// The name is empty or too long, or the node is leaving or has stopped.
+    pub fn new(shared: &Arc<Shared<W>>, name: String) -> Result<Arc<Self>, Rejected> {
+        if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
+            return Err(Rejected::Oversized { what: Field::Name, len: name.len(), max: NAME_BYTES_MAX });
+        }
+
+        let driver = shared.lock();
+        if driver.is_stopped() || driver.is_leaving() {
+            return Err(if driver.is_stopped() { Rejected::Stopped } else { Rejected::Leaving });
+        }
+        let election = &driver.node().config().election;
+        let warn_at = driver.clock().now() + election.lease * WARNING_LEASES;
+        Ok(Arc::new(Self {
+            shared: Arc::clone(shared),
+            name,
+            lease: election.lease,
+            ttl: election.lock_ttl(),
+            state: Mutex::new(State { warn_at, ..State::default() }),
+        }))
+    }
+
+    /// Registers the supervisor of this singleton's task.
+    ///
+    /// # Errors
+    /// The name belongs to a shard set, or this member has too many singletons.
+    pub fn supervise(&self, if_blocked: IfBlocked) -> Result<Heartbeat, Rejected> {
+        self.shared.change(|driver, _| driver.supervise(Supervised::Singleton(self.name.clone()), if_blocked))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the state that the driver shares with the handles.
+    #[must_use]
+    pub const fn shared(&self) -> &Arc<Shared<W>> {
+        &self.shared
+    }
+
+    /// Returns the name of the lock.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the topic of this singleton's changes.
+    #[must_use]
+    pub fn topic(&self) -> Topic {
+        Topic::Lock(self.name.clone())
+    }
+
+    /// Returns how often a caller that waits must read the clock. A lock expires even if the node handles no
+    /// events.
+    #[must_use]
+    pub fn check_interval(&self) -> Duration {
+        expiry_check_interval(self.ttl)
+    }
+
+    /// Returns whether the singleton must not run any more.
+    #[must_use]
+    pub fn is_finished(&self, driver: &Driver) -> bool {
+        driver.is_stopped() || driver.is_leaving() || self.state().stop_by.is_some()
+    }
+
+    /// Returns the fencing token if this singleton holds its lock.
+    #[must_use]
+    pub fn token(&self, driver: &Driver) -> Option<u64> {
+        driver.lock_token(&self.name, self.state().user?)
+    }
+
+    /// Returns whether [`poll`](Self::poll) is ready.
+    #[must_use]
+    pub fn is_ready(&self, driver: &Driver) -> bool {
+        !driver.is_stopped() && (self.is_finished(driver) || self.token(driver).is_some())
+    }
+
+    /// Returns whether the singleton has released its lock, or withdrawn its request.
+    #[must_use]
+    pub fn has_released(&self, driver: &Driver) -> bool {
+        driver.is_stopped() || self.state().user.is_none_or(|user| !driver.is_lock_user(&self.name, user))
+    }
+
+    /// Requests the lock if that is due, and keeps the request in `lock`. Returns the next turn once the lock
+    /// is held, or `None` once the singleton is finished.
+    pub fn poll(self: &Arc<Self>, lock: &mut Option<LockUse<W>>) -> Poll<Option<SingletonTurn<W>>> {
+        let driver = self.shared.lock();
+        let now = driver.clock().now();
+        if self.is_finished(&driver) {
+            return Poll::Ready(None);
+        }
+        if let Some(token) = self.token(&driver) {
+            return Poll::Ready(Some(SingletonTurn { singleton: Arc::clone(self), token, started: now }));
+        }
+        let State { user, retry_at, .. } = *self.state();
+        let is_due = retry_at <= now && user.is_none_or(|user| driver.needs_lock_request(&self.name, user));
+        drop(driver);
+
+        if is_due {
+            *lock = None;
+            *lock = self.request(now);
+        }
+        Poll::Pending
+    }
+
+    fn request(&self, now: Time) -> Option<LockUse<W>> {
+        let result = LockUse::begin_singleton(Arc::clone(&self.shared), self.name.clone(), self.ttl);
+        let mut state = self.state();
+        state.user = result.as_ref().ok().map(LockUse::user);
+
+        if let Err(rejected) = &result
+            && state.warn_at <= now
+        {
+            state.warn_at = Time::MAX;
+            drop(state);
+            let name = quoted(&self.name);
+            let lacks_voters =
+                matches!(rejected, Rejected::NoRoster) && self.shared.lock().monitoring.voters.is_empty();
+            let hint = if lacks_voters { format!(". {NO_VOTERS_HINT}") } else { String::new() };
+            tracing::warn!(target: "bruit::tasks", "the singleton {name} cannot request its lock: {rejected}{hint}");
+        }
+        result.ok()
+    }
+
+    /// Reports the end of a task, which must precede the release of the lock. After a failure, the next request
+    /// backs off, so that other members get the lock first.
+    pub fn end_turn(&self, turn: &SingletonTurn<W>, end: TaskEnd) {
+        let is_owned = turn.token(&self.shared.lock()).is_some();
+        let has_failed = end.report(&self.shared, &format!("the singleton {}", quoted(&self.name)), is_owned);
+
+        let now = self.shared.clock().now();
+        let mut state = self.state();
+        if has_failed {
+            state.retry_at = now + retry_delay(&mut state.failures, now.since(turn.started), self.lease);
+        }
+    }
+
+    /// Tells the task to finish. The lock is released in time even if the task never ends.
+    pub fn stop(&self) {
+        self.shared.change(|driver, _| {
+            let mut state = self.state();
+            let now = driver.clock().now();
+            let grace = stop_grace(self.ttl);
+            state.stop_by.get_or_insert(now + finish_time(grace));
+            if let Some(user) = state.user {
+                driver.release_lock_by(&self.name, user, now + grace);
+            }
+            driver.waiters.wake(&self.topic());
+        });
+    }
+}
+
+/// One period in which a singleton holds its lock.
+#[derive(Debug)]
+pub struct SingletonTurn<W: WakeUp> {
+    singleton: Arc<SingletonUse<W>>,
+    token: u64,
+    started: Time,
+}
+
+impl<W: WakeUp> Clone for SingletonTurn<W> {
+    fn clone(&self) -> Self {
+        Self { singleton: Arc::clone(&self.singleton), ..*self }
+    }
+}
+
+impl<W: WakeUp> SingletonTurn<W> {
+    /// Returns the singleton.
+    #[must_use]
+    pub fn singleton(&self) -> &SingletonUse<W> {
+        &self.singleton
+    }
+
+    /// Returns the fencing token while the task should work.
+    #[must_use]
+    pub fn token(&self, driver: &Driver) -> Option<u64> {
+        self.singleton
+            .token(driver)
+            .filter(|token| *token == self.token && !self.singleton.is_finished(driver))
+    }
+
+    /// Returns a client of the registers that is fenced with the token of this turn.
+    #[must_use]
+    pub fn registers(&self) -> RegisterClient<W> {
+        RegisterClient::for_lock(&self.singleton.shared, &self.singleton.name, Some(self.token))
+    }
+
+    /// Returns the time by which the task must have ended.
+    #[must_use]
+    pub fn deadline(&self, driver: &Driver) -> Time {
+        let stop_by = self.singleton.state().stop_by.unwrap_or(Time::MAX);
+        match driver.leave_deadline(&self.singleton.name) {
+            _ if driver.is_stopped() => Time::ZERO,
+            // A leave ends the token, but the lock stays reserved for the last writes.
+            Some(deadline) => deadline.min(stop_by),
+            None if self.singleton.token(driver) == Some(self.token) => stop_by,
+            None => Time::ZERO,
+        }
+    }
+}
+
+/// Defines the non-blocking methods of a driver's `Singleton`, whose field `inner` must hold a `SingletonTurn`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! singleton_methods {
+    () => {
+        /// Returns the name of the lock.
+        #[must_use]
+        pub fn name(&self) -> &str {
+            self.inner.singleton().name()
+        }
+
+        /// Returns the fencing token while the task should work. Returns `None` once the task must finish or
+        /// the lock is lost, even directly after a pause of the process.
+        ///
+        /// Call this before each unit of work, and pass the token to the protected resource.
+        #[doc(alias = "fencing token")]
+        #[must_use]
+        pub fn token(&self) -> Option<u64> {
+            self.inner.token(&self.inner.singleton().shared().lock())
+        }
+
+        /// Returns a handle to the registers that is fenced with this task's token.
+        ///
+        /// Read the checkpoint through it first: from then on, earlier holders cannot write. The handle keeps
+        /// working while the task finishes, until the next holder has used the registers.
+        #[must_use]
+        pub fn registers(&self) -> Registers {
+            Registers::new(self.inner.registers())
+        }
+    };
+}

@@ -1,0 +1,404 @@
+//! Health warnings: conditions that need an operator's attention although the member is healthy.
+
+mod changes;
+mod recent;
+pub mod registers;
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bruit_core::election::Leadership;
+use bruit_core::election::{StartupWait, WaitReason};
+use bruit_core::quorum::{FirstRoster, NodeStatus};
+use bruit_core::requests::ShardRequest;
+use bruit_core::text::quoted;
+use bruit_core::{ElectionMode, Member, Node, NodeId, Phase, Readiness, Time};
+use serde::{Deserialize, Serialize};
+
+pub(crate) use changes::WarningChanges;
+pub(crate) use recent::RecentWarnings;
+pub use recent::warning_kind;
+
+use crate::base::text::{harmless, node_label, span};
+use crate::options::voter_list_flaw;
+
+/// A member warns if another member's wall clock is ahead of the local clock by more than this.
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
+/// A member warns about a shard whose task has not asked for its waiting requests for this long.
+const STUCK_AFTER: Duration = ShardRequest::TIMEOUT;
+/// The maximum number of peers that a warning's message names.
+const NAMED_PEERS_MAX: usize = 3;
+
+/// The prefix of the warning that too few of the `--voters` are alive to create the first roster. The text
+/// must not change, because `bruit status --check` matches it, even in responses of older agents.
+pub const NO_VOTERS_YET: &str = "there are no voters yet";
+
+/// The remedy for voters whose roster no majority confirms.
+pub const UNCONFIRMED_REMEDY: &str = "start all voters; if half or more of them have lost their disks, run `bruit roster set FILE --force` on \
+     one member";
+
+/// A condition that needs an operator's attention, although the member may be ready.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HealthWarning {
+    /// The category, such as `disk`. Alert rules may depend on it.
+    pub kind: String,
+    /// The description and the remedy, which may change between releases.
+    pub text: String,
+    /// The names of all affected peers, in a warning of the kind `congestion` or `mtu`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub peers: Vec<String>,
+}
+
+impl HealthWarning {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(kind: &str, text: String) -> Self {
+        Self { kind: kind.to_owned(), text, peers: Vec::new() }
+    }
+}
+
+/// Returns the warnings that follow from the node's state. `voter_names` are the configured voters.
+pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Vec<HealthWarning> {
+    let latest = node.live_members().max_by_key(|member| member.incarnation.epoch).map(|member| member.id);
+    let clock = latest.and_then(|id| clock_ahead(node, id, wall_nanos));
+
+    // The readiness of an unconfirmed voter already gives the same reason.
+    let election = blocked_election(node, now).filter(|_| node.readiness(now) != Readiness::Unconfirmed);
+
+    let warnings = [
+        election.map(|text| HealthWarning::new("leader", text)),
+        clock.map(|text| HealthWarning::new("clock", text)),
+        replication(node, now),
+        congestion(node, now),
+        lag(node, now),
+        small_mtu(node),
+        mixed_layers(node),
+        reduced_voters(node),
+        voters(node, voter_names),
+        unseen_voters(node),
+        roster_without_leases(node),
+        diskless_voter(node),
+        stuck_shards(node, now),
+    ];
+    warnings.into_iter().flatten().chain(registers::warnings(node)).collect()
+}
+
+/// Returns a warning if this member has accepted writes that are not replicated to any other member.
+fn replication(node: &Node, now: Time) -> Option<HealthWarning> {
+    let stall = span(node.replication_stall(now)?);
+    let text = format!(
+        "replication stalled: writes have reached no other member for {stall}, and are lost if this member \
+         fails; check the network for loss of large datagrams (`mtu`), and `broadcast.rate_bytes_max`"
+    );
+    Some(HealthWarning::new("replication", text))
+}
+
+/// The warning that this member has more data for some peers than they can receive.
+fn congestion(node: &Node, now: Time) -> Option<HealthWarning> {
+    congestion_of(node.congested_peers(now).map(|(id, duration)| (node_label(node, id), duration)).collect())
+}
+
+pub(crate) fn congestion_of(mut peers: Vec<(String, Duration)>) -> Option<HealthWarning> {
+    peers.sort_by_key(|(_, duration)| Reverse(*duration));
+    let longest = span(peers.first()?.1);
+    let peers: Vec<String> = peers.into_iter().map(|(name, _)| name).collect();
+
+    let text = format!(
+        "congestion: broadcasts and writes to {} have been backlogged for {longest}; send less, or check the \
+         link and the receiver's CPU",
+        list_peers(&peers)
+    );
+    Some(HealthWarning { peers, ..HealthWarning::new("congestion", text) })
+}
+
+/// Returns a warning if this member has been behind the others for a long time.
+fn lag(node: &Node, now: Time) -> Option<HealthWarning> {
+    let lag = span(node.replication_lag(now)?);
+    let text = format!(
+        "lag: this member has been catching up on broadcasts or writes for {lag}, so its reads may be \
+         outdated; check its link and CPU, or send less"
+    );
+    Some(HealthWarning::new("lag", text))
+}
+
+/// Returns a warning if the paths to some peers drop long datagrams.
+fn small_mtu(node: &Node) -> Option<HealthWarning> {
+    let peers: Vec<String> = node.small_mtu_peers().map(|id| node_label(node, id)).collect();
+    if peers.is_empty() {
+        return None;
+    }
+
+    let text = format!(
+        "small MTU: the network drops long datagrams to {}, but delivers short ones; set `mtu` to 1200 on all \
+         members",
+        list_peers(&peers)
+    );
+    Some(HealthWarning { peers, ..HealthWarning::new("mtu", text) })
+}
+
+/// Returns a warning if only some members have the data layer.
+fn mixed_layers(node: &Node) -> Option<HealthWarning> {
+    let peers: Vec<String> = node.mixed_layers().map(|id| node_label(node, id)).collect();
+    if peers.is_empty() {
+        return None;
+    }
+
+    let layers = if node.layers().has_data() { "only membership" } else { "more than membership" };
+    let text = format!(
+        "mixed layers: {layers} runs on {}; a member with only membership delays the broadcasts and writes of the \
+         others, so give it Layers::DATA",
+        list_peers(&peers)
+    );
+    Some(HealthWarning { peers, ..HealthWarning::new("layers", text) })
+}
+
+/// Returns a warning if the roster gives votes to members that cannot vote.
+fn reduced_voters(node: &Node) -> Option<HealthWarning> {
+    let voters = node.quorum().roster()?.nodes.iter().filter(|(_, seat)| seat.voter).map(|(id, _)| *id);
+    let peers: Vec<String> = voters.filter(|id| !node.can_vote(*id)).map(|id| node_label(node, id)).collect();
+    if peers.is_empty() {
+        return None;
+    }
+
+    let text = format!(
+        "voter without coordination: the vote of {} counts as down; start each voter with Layers::ALL, or remove it \
+         from the roster",
+        list_peers(&peers)
+    );
+    Some(HealthWarning { peers, ..HealthWarning::new("layers", text) })
+}
+
+/// Returns a warning if the tasks of some shards take no requests.
+fn stuck_shards(node: &Node, now: Time) -> Option<HealthWarning> {
+    let stuck: Vec<_> = node.requests().unserved(now).filter(|(.., time)| *time >= STUCK_AFTER).collect();
+    let longest = span(stuck.iter().map(|(.., time)| *time).max()?);
+    let shards: Vec<_> =
+        stuck.iter().map(|(set, shard, _)| format!("shard {shard} of {}", quoted(set))).collect();
+
+    let text = format!(
+        "shard takes no requests: {} for up to {longest}; the task hangs or never calls `next_request`, so give \
+         its work a timeout",
+        list_peers(&shards)
+    );
+    Some(HealthWarning::new("requests", text))
+}
+
+/// The warning that the runtime of the shards' and singletons' tasks has not run them for this long.
+pub(crate) fn blocked_runtime(time: Duration) -> HealthWarning {
+    let text = format!(
+        "runtime blocked: the tasks of this member's shards or singletons have not run for {}; move blocking work \
+         to `spawn_blocking`, and see `Builder::give_up_if_blocked`",
+        span(time)
+    );
+    HealthWarning::new("runtime", text)
+}
+
+/// Returns the reason why a member is not ready, as a warning for the log. Other events already log the quorum,
+/// the disk and the waits of a normal start.
+pub(crate) fn lasting_unreadiness(readiness: Readiness) -> Option<HealthWarning> {
+    let needs_attention = matches!(
+        readiness,
+        Readiness::Isolated { .. } | Readiness::Unanswered | Readiness::NotAdmitted | Readiness::Unconfirmed
+    );
+    needs_attention.then(|| HealthWarning::new("readiness", readiness.to_string()))
+}
+
+/// Returns a warning if the roster names voters that this member has never seen.
+fn unseen_voters(node: &Node) -> Option<HealthWarning> {
+    let quorum = node.quorum();
+    let roster = quorum.roster().filter(|_| node.is_joined() && !quorum.sleeps())?;
+    let unseen = quorum.nodes().filter(|listed| {
+        listed.seat.voter && listed.status == NodeStatus::NeverSeen && roster.is_active(&listed.seat.domain)
+    });
+    let mut names: Vec<_> = unseen.map(|listed| harmless(&listed.seat.name)).collect();
+    names.sort();
+
+    (!names.is_empty()).then(|| {
+        let text = format!(
+            "voter never seen: {} counts as down, and the first use of the registers needs all voters; start it, \
+             or check its name, or run `bruit roster remove`",
+            list_peers(&names)
+        );
+        HealthWarning::new("voters", text)
+    })
+}
+
+/// Names the first peers, and counts the others.
+fn list_peers(peers: &[String]) -> String {
+    let (named, others) = peers.split_at(peers.len().min(NAMED_PEERS_MAX));
+    let named = named.join(", ");
+    if others.is_empty() { named } else { format!("{named} and {} more", others.len()) }
+}
+
+/// Returns a warning if `--voters` cannot create the roster yet, or differs from the existing roster.
+pub fn voters(node: &Node, names: &[String]) -> Option<HealthWarning> {
+    if names.is_empty() {
+        return None;
+    }
+
+    let quorum = node.quorum();
+    if quorum.roster().is_none()
+        && let Some(flaw) = voter_list_flaw(names)
+    {
+        let list = harmless(&names.join(", "));
+        return Some(HealthWarning::new("voters", format!("{NO_VOTERS_YET}: {flaw}; the list is {list}")));
+    }
+
+    let text = match quorum.first_roster(names) {
+        FirstRoster::Waits(missing) => {
+            let local_name = node.me().map(|me| me.name.into_owned()).unwrap_or_default();
+            let hint = if local_name.is_empty() || names.contains(&local_name) {
+                String::new()
+            } else {
+                format!("; if this member, {}, should be a voter, check --name", harmless(&local_name))
+            };
+            let missing = harmless(&missing.join(", "));
+            format!("{NO_VOTERS_YET}: a majority of --voters must be running; missing: {missing}{hint}")
+        }
+        FirstRoster::Exists if quorum.roster().is_none() => {
+            "waiting for another member's roster, which may be stale: run `bruit status` on the other members"
+                .to_owned()
+        }
+        FirstRoster::Exists => {
+            let roster_voters =
+                quorum.nodes().filter(|node| node.seat.voter).map(|node| node.seat.name.as_str());
+            let roster_voters: BTreeSet<_> = roster_voters.collect();
+            let is_same = roster_voters == names.iter().map(String::as_str).collect();
+            if is_same {
+                return None;
+            }
+
+            let roster_voters: Vec<_> = roster_voters.into_iter().map(harmless).collect();
+            format!(
+                "--voters differs from the roster, which takes precedence; the voters are {}",
+                roster_voters.join(", ")
+            )
+        }
+        FirstRoster::Own(_) | FirstRoster::Other(_) | _ => return None,
+    };
+    Some(HealthWarning::new("voters", text))
+}
+
+/// Returns a warning if this voter grants leases, but its roster was made as if it did not. An earlier release
+/// can force such a roster.
+fn roster_without_leases(node: &Node) -> Option<HealthWarning> {
+    let is_unleased = node.quorum().roster().is_some_and(|roster| !roster.leased);
+    let grants_leases = node.config().election.mode == ElectionMode::Lease && node.quorum().votes(node.id());
+
+    (is_unleased && grants_leases).then(|| {
+        let text = "roster without leases: locks, shards and registers are disabled, although this voter grants \
+                    leases; run `bruit roster set` again";
+        HealthWarning::new("leader", text.to_owned())
+    })
+}
+
+/// Returns a warning if this member should trust its disk, but has become a voter without one.
+fn diskless_voter(node: &Node) -> Option<HealthWarning> {
+    let lacks_disk = node.extended_config().election.trust_disk && !node.config().election.durable;
+
+    (lacks_disk && node.quorum().votes(node.id())).then(|| {
+        let text = "diskless voter: the voters are declared persistent, but this one stores no votes, so it waits \
+                    after each start; give it a state directory, and leave `election.durable` on";
+        HealthWarning::new("leader", text.to_owned())
+    })
+}
+
+/// Describes how long a wait lasts, why, and what avoids it.
+#[must_use]
+pub fn describe_wait(wait: StartupWait) -> String {
+    const REMEDY: &str = "BRUIT_PERSISTENT_VOTERS avoids this wait in a new cluster and after a graceful stop, but not after a crash";
+
+    let time = span(wait.remaining);
+    match wait.reason {
+        WaitReason::Abstention => {
+            format!(
+                "this voter abstains for {time}, because it may have granted a lease before its start; {REMEDY}"
+            )
+        }
+        WaitReason::UnknownLocks => format!(
+            "no new locks or shards for up to {time}, because the voters do not know which are still held; {REMEDY}"
+        ),
+        WaitReason::UnclaimedLocks | _ => format!(
+            "some locks or shards stay reserved for up to {time}, because their holders have not contacted the new \
+             leader; to avoid this, stop the holders before or together with the voters, or use a shorter TTL"
+        ),
+    }
+}
+
+/// Explains why the running voters elect no leader, if the cause is known.
+pub fn blocked_election(node: &Node, now: Time) -> Option<String> {
+    unconfirmed_warning(node, now).or_else(|| no_candidates_warning(node))
+}
+
+/// Returns a warning if there is no leader while members wait for the confirmation of their rosters.
+pub fn unconfirmed_warning(node: &Node, now: Time) -> Option<String> {
+    let has_confirmation =
+        node.extended_config().election.confirm_roster || node.quorum().has_confirming_voter();
+    if !has_confirmation || node.election().leadership() != Leadership::Vacant {
+        return None;
+    }
+
+    // An unconfirmed member advertises no roster. During the wait after a start, that is no sign of a fault.
+    let (holders, live) = node.quorum().holders();
+    let readiness = node.readiness(now);
+    let is_blocked =
+        readiness == Readiness::Unconfirmed || holders < live && readiness != Readiness::Abstaining;
+
+    // Every new cluster passes through this state, and its operator must not be told to force anything.
+    let remedy = if now.since(Time::ZERO) < node.config().election.lease * 2 {
+        "That is normal just after a start".to_owned()
+    } else {
+        format!("If this persists, {UNCONFIRMED_REMEDY}")
+    };
+    is_blocked
+        .then(|| format!("roster unconfirmed: members that started without it do not vote yet. {remedy}"))
+}
+
+/// Returns a warning if there is no leader because all candidates have resigned.
+fn no_candidates_warning(node: &Node) -> Option<String> {
+    let is_vacant = matches!(node.election().leadership(), Leadership::Vacant);
+    let has_elections = node.config().election.mode != ElectionMode::Off;
+    let is_running = node.phase() == Phase::Running;
+    (is_running && has_elections && is_vacant && !node.election().has_candidate()).then(|| {
+        "no election candidates: all members have resigned; run `bruit elect` on one of them".to_owned()
+    })
+}
+
+/// Returns a warning if a member's wall clock is ahead of the local clock. The evidence is an epoch (the
+/// member's start time) that lies in the future.
+pub fn clock_ahead(node: &Node, id: NodeId, wall_nanos: u64) -> Option<String> {
+    let Member { incarnation, .. } = node.member(id)?;
+    let ahead = Duration::from_nanos(incarnation.epoch)
+        .checked_sub(Duration::from_nanos(wall_nanos))
+        .filter(|ahead| *ahead > CLOCK_SKEW_MAX)?;
+    let name = node_label(node, id);
+    let ahead = span(ahead);
+    Some(format!(
+        "clock skew: the wall clock of {name} is {ahead} ahead of this host's; check both clocks, unless \
+         that clock has already been corrected"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn congestion_warning_lists_the_peers_that_have_been_congested_longest() {
+        let peers = (5..10).map(|secs| (format!("web-{secs}"), Duration::from_secs(secs)));
+        let warning = congestion_of(peers.collect()).expect("peers are congested");
+
+        assert!(warning.text.contains("to web-9, web-8, web-7 and 2 more have"), "{}", warning.text);
+        assert_eq!(warning.peers.len(), 5);
+        assert_eq!(congestion_of(Vec::new()), None);
+    }
+
+    #[test]
+    fn empty_peer_list_is_omitted_from_the_json_of_a_warning() {
+        let json = r#"{"kind":"disk","text":"full"}"#;
+        let warning: HealthWarning = serde_json::from_str(json).expect("`peers` is optional");
+        assert_eq!(serde_json::to_string(&warning).expect("plain data"), json);
+    }
+}

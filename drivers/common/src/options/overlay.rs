@@ -1,0 +1,247 @@
+//! Overrides individual settings of a preset from text. Errors name the unknown or invalid setting.
+//!
+//! A duration is a string such as `"500ms"`. An enum variant is given by name or, if it has settings, as a
+//! table `{ name = { settings } }`. Omitted settings keep their values. If the override selects a different
+//! enum variant, that variant's omitted settings take their values from the broadcast preset that uses the
+//! variant. An optional duration may also be `"off"`.
+
+use bruit_core::{BroadcastConfig, Config, ExtendedConfig};
+use serde::de::DeserializeOwned;
+use toml::{Table, Value};
+
+use crate::base::text::duration;
+
+/// The optional settings, which a serialised preset may omit.
+const OPTIONAL_SETTINGS: [&str; 1] = ["broadcast.first.multicast.group"];
+
+/// The settings of type `Option<Duration>` in [`ExtendedConfig`]. TOML has no null, so `None` is [`OFF`].
+const OPTIONAL_DURATIONS: [&str; 2] = ["election.lease_term", "registers.timeout"];
+const OFF: &str = "off";
+
+/// Returns `config` with the overrides in `overrides` applied. The result is not validated.
+///
+/// # Errors
+///
+/// Fails if a setting does not exist or cannot have the given value. The error names the setting.
+pub fn apply(config: &Config, overrides: Table) -> Result<Config, String> {
+    let mut table = Table::try_from(config).map_err(|error| error.to_string())?;
+    merge(&mut table, overrides, "")?;
+    deserialize(table)
+}
+
+/// Like [`apply`], for both structs of settings. They share the sections of `overrides`.
+///
+/// # Errors
+///
+/// See [`apply`].
+pub fn apply_extended(
+    config: &Config,
+    extended: &ExtendedConfig,
+    overrides: Table,
+) -> Result<(Config, ExtendedConfig), String> {
+    let mut table = to_table(config, extended)?;
+    merge(&mut table, overrides, "")?;
+
+    // `Config` and `ExtendedConfig` reject each other's settings, so move the extended settings to a separate
+    // table.
+    let mut moved = Table::new();
+    for (section, key, _) in extended_settings(extended)? {
+        let is_optional = OPTIONAL_DURATIONS.contains(&format!("{section}.{key}").as_str());
+        let value = section_mut(&mut table, &section).remove(&key);
+        if let Some(value) = value.filter(|value| !is_optional || value.as_str() != Some(OFF)) {
+            section_mut(&mut moved, &section).insert(key, value);
+        }
+    }
+    table.retain(|_, section| !section.as_table().is_some_and(Table::is_empty));
+
+    Ok((deserialize(table)?, deserialize(moved)?))
+}
+
+/// Returns the settings of both structs in one table, which [`apply_extended`] accepts.
+///
+/// # Errors
+///
+/// Fails if a value is too large for TOML.
+pub fn to_table(config: &Config, extended: &ExtendedConfig) -> Result<Table, String> {
+    let mut table = Table::try_from(config).map_err(|error| error.to_string())?;
+    for (section, key, value) in extended_settings(extended)? {
+        section_mut(&mut table, &section).insert(key, value);
+    }
+    Ok(table)
+}
+
+/// Returns the section, key and value of every setting, including those that are off.
+fn extended_settings(extended: &ExtendedConfig) -> Result<Vec<(String, String, Value)>, String> {
+    let mut table = Table::try_from(extended).map_err(|error| error.to_string())?;
+    for (section, key) in OPTIONAL_DURATIONS.iter().filter_map(|path| path.split_once('.')) {
+        section_mut(&mut table, section).entry(key).or_insert_with(|| OFF.into());
+    }
+
+    let mut settings = Vec::new();
+    for (section, values) in &table {
+        for (key, value) in values.as_table().into_iter().flatten() {
+            settings.push((section.clone(), key.clone(), value.clone()));
+        }
+    }
+    Ok(settings)
+}
+
+/// Returns a section, which is created if it is missing.
+fn section_mut<'a>(table: &'a mut Table, name: &str) -> &'a mut Table {
+    let section = table.entry(name).or_insert_with(|| Table::new().into());
+    section.as_table_mut().expect("an override cannot change the type of a section")
+}
+
+fn deserialize<T: DeserializeOwned>(table: Table) -> Result<T, String> {
+    table.try_into().map_err(|error: toml::de::Error| {
+        let text = error.to_string().trim_end().replace('\n', " ");
+        text.replace("struct Duration", "a duration such as \"500ms\"")
+    })
+}
+
+/// Overrides the settings in `base` with those in `overrides`. `path` is the dotted name of their section.
+fn merge(base: &mut Table, overrides: Table, path: &str) -> Result<(), String> {
+    for (key, value) in overrides {
+        let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+        if OPTIONAL_SETTINGS.contains(&path.as_str()) {
+            base.insert(key, non_negative(value, &path)?);
+            continue;
+        }
+
+        let Some(slot) = base.get_mut(&key) else {
+            let known: Vec<_> = base.keys().map(String::as_str).collect();
+            return Err(format!("there is no setting {path}; there are {}", known.join(", ")));
+        };
+
+        match (slot, value) {
+            (slot, value) if OPTIONAL_DURATIONS.contains(&path.as_str()) => {
+                *slot = optional_duration(value, &path)?
+            }
+            (slot, value) if is_broadcast_strategy(&path) => select_variant(slot, value, &path)?,
+            (Value::Table(inner), Value::Table(overrides)) if !is_duration(inner) => {
+                merge(inner, overrides, &path)?
+            }
+            (slot, value) => *slot = convert(slot, value, &path)?,
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether `path` is one of the two enum settings that choose how a broadcast is first sent and how
+/// it is repaired. Their variants have nested settings.
+fn is_broadcast_strategy(path: &str) -> bool {
+    matches!(path, "broadcast.first" | "broadcast.repair")
+}
+
+/// Selects an enum variant, given by its name or by a table with its name and settings.
+fn select_variant(slot: &mut Value, value: Value, path: &str) -> Result<(), String> {
+    let (name, overrides) = split_variant(value, path)?;
+    let variants = variants(path)?;
+    let Some((_, content)) = variants.iter().find(|(known, _)| *known == name) else {
+        let known: Vec<_> = variants.iter().map(|(known, _)| *known).collect();
+        return Err(format!("{path} is {name:?}, but must be one of {}", known.join(", ")));
+    };
+
+    if slot.get(&name).is_none() {
+        *slot = content.clone();
+    }
+    match slot.get_mut(&name).and_then(Value::as_table_mut) {
+        Some(settings) => merge(settings, overrides, &format!("{path}.{name}")),
+        None if overrides.is_empty() => Ok(()),
+        None => Err(format!("{path}.{name} has no settings")),
+    }
+}
+
+/// Splits an enum value into the variant's name and its overrides.
+fn split_variant(value: Value, path: &str) -> Result<(String, Table), String> {
+    let error = format!("{path} is {value}, but must be the name of one choice, or a table with that name");
+    if let Some(name) = value.as_str() {
+        return Ok((name.to_owned(), Table::new()));
+    }
+
+    let Value::Table(table) = value else { return Err(error) };
+    let mut choices = table.into_iter();
+    match (choices.next(), choices.next()) {
+        (Some((name, Value::Table(overrides))), None) => Ok((name, overrides)),
+        (Some((name, other)), None) => {
+            Err(format!("{path}.{name} is {other}, but must be a table of settings"))
+        }
+        _ => Err(error),
+    }
+}
+
+/// Returns the variants of a broadcast phase, each with its default settings.
+fn variants(path: &str) -> Result<Vec<(&'static str, Value)>, String> {
+    let none = ("none", Ok(Value::from("none")));
+    let choices = if path == "broadcast.first" {
+        let multicast = Value::try_from(BroadcastConfig::bimodal().first);
+        let push = Value::try_from(BroadcastConfig::push_ack().first);
+        let relay = Value::try_from(BroadcastConfig::relay().first);
+        let collect = Value::try_from(BroadcastConfig::collected().first);
+        vec![none, ("relay", relay), ("collect", collect), ("multicast", multicast), ("push", push)]
+    } else {
+        let tell = Value::try_from(BroadcastConfig::bimodal().repair);
+        let ask = Value::try_from(BroadcastConfig::pull().repair);
+        vec![none, ("tell", tell), ("ask", ask)]
+    };
+
+    let to_entry = |(name, value): (_, Result<Value, toml::ser::Error>)| {
+        Ok((name, value.map_err(|error| error.to_string())?))
+    };
+    choices.into_iter().map(to_entry).collect()
+}
+
+/// Converts `value` to the type of the setting that it replaces.
+fn convert(setting: &Value, value: Value, path: &str) -> Result<Value, String> {
+    match (setting, value) {
+        (Value::Table(table), Value::String(text)) if is_duration(table) => parse_duration(&text, path),
+        (Value::Table(table), value) if is_duration(table) && !value.as_table().is_some_and(is_duration) => {
+            Err(format!("{path} is {value}, but must be a duration such as \"500ms\" or \"2s\""))
+        }
+        // An enum setting changes from a variant without data (a string) to a variant with a duration (a
+        // table).
+        (Value::String(_), Value::Table(variant)) => {
+            let fields = variant.into_iter().map(|(key, value)| {
+                let duration = value.as_str().map(|text| parse_duration(text, path)).transpose()?;
+                Ok((key, duration.unwrap_or(value)))
+            });
+            Ok(Value::Table(fields.collect::<Result<_, String>>()?))
+        }
+        (setting, value) if setting.same_type(&value) => non_negative(value, path),
+        (setting, value) => {
+            Err(format!("{path} is {value}, but must be {}", with_article(setting.type_str())))
+        }
+    }
+}
+
+fn optional_duration(value: Value, path: &str) -> Result<Value, String> {
+    match value.as_str() {
+        Some(OFF) => Ok(value),
+        Some(text) => parse_duration(text, path),
+        None if value.as_table().is_some_and(is_duration) => Ok(value),
+        None => Err(format!("{path} is {value}, but must be a duration such as \"1s\", or \"{OFF}\"")),
+    }
+}
+
+/// Rejects negative numbers, which no setting accepts. Unlike the deserialiser, this check can name the
+/// setting.
+fn non_negative(value: Value, path: &str) -> Result<Value, String> {
+    match value.as_integer().filter(|number| *number < 0) {
+        Some(number) => Err(format!("{path} is {number}, but must not be negative")),
+        None => Ok(value),
+    }
+}
+
+fn with_article(kind: &str) -> String {
+    let vowel = kind.starts_with(['a', 'e', 'i', 'o', 'u']);
+    format!("{} {kind}", if vowel { "an" } else { "a" })
+}
+
+fn is_duration(table: &Table) -> bool {
+    table.len() == 2 && table.contains_key("secs") && table.contains_key("nanos")
+}
+
+fn parse_duration(text: &str, path: &str) -> Result<Value, String> {
+    let duration = duration(text).map_err(|error| format!("{path}: {error}"))?;
+    Value::try_from(duration).map_err(|error| format!("{path}: {error}"))
+}

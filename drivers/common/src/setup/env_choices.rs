@@ -1,0 +1,18 @@
+//! The part of the environment that is applied only when a member starts.
+
+use std::time::Duration;
+
+use crate::options::Spelling;
+
+/// What the environment has chosen, but the builder's setters could otherwise undo or invalidate.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct EnvChoices {
+    /// Whether the name follows from the state directory or the address.
+    pub(crate) derives_name: bool,
+    /// The random name of the cluster, if `BRUIT_DEV` is set.
+    pub(crate) dev_cluster: Option<String>,
+    pub(crate) confirm_roster: Option<bool>,
+    /// The term of lease renewals. Zero stands for a whole lease.
+    pub(crate) lease_term: Option<Duration>,
+    pub(crate) spelling: Spelling,
+}
