@@ -22,7 +22,7 @@ pub enum Generator {
     Small,
     /// Small plans with locks, in which voters trust their disks, and stop and start in quick succession.
     Restarts,
-    /// Plans without elections, in which half of the members omit the coordination layer. In those of odd seeds, all
+    /// Plans in which members that do not vote omit the coordination layer. Odd seeds give basic plans instead, in which all
     /// members run only membership.
     Layers,
 }
@@ -36,12 +36,10 @@ impl Generator {
             Self::Small => mixed::plan(seed, Size::Small, Focus::Nothing),
             Self::Restarts => mixed::plan(seed, Size::Small, Focus::Restarts),
             Self::Layers if seed % 2 == 1 => layers::membership_only(Plan::draw(seed)),
-            Self::Layers => {
-                let mut richer =
-                    [Self::Small, Self::Only(Plans::Store)].into_iter().map(|generator| generator.plan(seed));
-                let plan = richer.find(layers::is_uncoordinated);
-                layers::without_coordination(plan.unwrap_or_else(|| Plan::draw(seed)))
-            }
+            Self::Layers => [Self::Small, Self::Mixed, Self::Only(Plans::Store)]
+                .into_iter()
+                .find_map(|generator| layers::without_coordination(generator.plan(seed)))
+                .unwrap_or_else(|| layers::membership_only(Plan::draw(seed))),
             Self::Only(plans) => plans.draw(seed),
         }
     }

@@ -12,7 +12,7 @@ use crate::kernel::Op;
 #[derive(Clone, Debug, Default)]
 pub(super) struct LayerChoice {
     is_membership_only: bool,
-    without_coordination: Vec<NodeId>,
+    pub(super) without_coordination: Vec<Index>,
 }
 
 impl LayerChoice {
@@ -21,7 +21,7 @@ impl LayerChoice {
         for op in ops {
             choice.is_membership_only |= *op == Op::MembershipOnly;
             if let Op::WithoutCoordination { nodes } = op {
-                choice.without_coordination.extend(nodes.iter().map(|index| NodeId(u64::from(index.0) + 1)));
+                choice.without_coordination.extend(nodes);
             }
         }
         choice
@@ -30,7 +30,7 @@ impl LayerChoice {
     pub(super) fn for_member(&self, id: NodeId) -> Layers {
         if self.is_membership_only {
             Layers::MEMBERSHIP
-        } else if self.without_coordination.contains(&id) {
+        } else if self.without_coordination.iter().any(|index| u64::from(index.0) + 1 == id.0) {
             Layers::DATA
         } else {
             Layers::ALL
@@ -38,19 +38,34 @@ impl LayerChoice {
     }
 }
 
-/// Returns whether a plan has neither an election nor a roster. The checks of those assume that every member
-/// takes part.
-pub(super) fn is_uncoordinated(plan: &Plan) -> bool {
-    let names_voters = |op: &Op| matches!(op, Op::Roster { .. } | Op::Voters { .. } | Op::NameVoters { .. });
-    plan.config().election.mode == ElectionMode::Off
-        && !plan.acts.iter().flat_map(|act| act.op.flatten()).any(names_voters)
+/// Removes the coordination layer from the members that no roster names. Returns `None` if all members can vote,
+/// because the timed checks assume that a running voter takes part.
+pub(super) fn without_coordination(mut plan: Plan) -> Option<Plan> {
+    let named = plan.acts.iter().flat_map(|act| act.op.flatten()).filter_map(named_members).max();
+    let nodes: Vec<Index> = match named {
+        Some(named) => (named..plan.nodes).map(Index).collect(),
+        None if plan.config().election.mode == ElectionMode::Off => {
+            (0..plan.nodes).step_by(2).map(Index).collect()
+        }
+        None => Vec::new(),
+    };
+    if nodes.is_empty() {
+        return None;
+    }
+
+    plan.acts.insert(0, Act { at: Duration::ZERO, op: Op::WithoutCoordination { nodes } });
+    Some(plan)
 }
 
-/// Removes the coordination layer from every second member.
-pub(super) fn without_coordination(mut plan: Plan) -> Plan {
-    let nodes = (0..plan.nodes).step_by(2).map(Index).collect();
-    plan.acts.insert(0, Act { at: Duration::ZERO, op: Op::WithoutCoordination { nodes } });
-    plan
+/// Returns how many of the first processes the operation can put into a roster.
+#[expect(clippy::wildcard_enum_match_arm, reason = "few operations set a roster")]
+const fn named_members(op: &Op) -> Option<u32> {
+    match *op {
+        Op::Roster { voters, others, .. } => Some(voters + others),
+        Op::Voters { first, voters, .. } => Some(first.0 + voters),
+        Op::NameVoters { voters } => Some(voters),
+        _ => None,
+    }
 }
 
 /// Leaves only the membership layer in a basic plan, which then has no broadcasts.

@@ -45,9 +45,10 @@ impl Subsystems {
             }
         }
 
-        let leader = self.admin_leader(cx);
+        self.follow_admin_leader(cx);
+        let peers = self.membership.peers();
         let upper = self.upper.get_mut();
-        upper.admin.leader = leader;
+        let leader = upper.admin.leader;
 
         let has_leases = upper.quorum.rosters.require_leases().is_ok();
         let destination = admin::destination(request, Surroundings { me, leader, has_leases });
@@ -62,6 +63,18 @@ impl Subsystems {
         (is_usable && peers.is_running()).then_some(leader)
     }
 
+    /// Routes the requests for the leader to the current one. Returns whether it has changed.
+    fn follow_admin_leader(&mut self, cx: &Ctx<'_>) -> bool {
+        let leader = self.admin_leader(cx);
+        let upper = self.upper.get_mut();
+
+        let has_changed = core::mem::replace(&mut upper.admin.leader, leader) != leader;
+        if has_changed {
+            upper.requests.on_member_changed();
+        }
+        has_changed
+    }
+
     /// Takes the waiting requests, and advances the jobs. Returns whether other subsystems may have changed.
     pub(super) fn follow_admin(&mut self, cx: &mut Ctx<'_>) -> bool {
         let upper = self.upper.get();
@@ -69,13 +82,8 @@ impl Subsystems {
             return false;
         }
 
-        let leader = self.admin_leader(cx);
-        let upper = self.upper.get_mut();
-        if core::mem::replace(&mut upper.admin.leader, leader) != leader {
-            upper.requests.on_member_changed();
-        }
-
-        let mut has_changed = self.take_admin_requests(cx);
+        let mut has_changed = self.follow_admin_leader(cx);
+        has_changed |= self.take_admin_requests(cx);
         for job in core::mem::take(&mut self.upper.get_mut().admin.jobs) {
             has_changed |= self.advance(job, cx);
         }

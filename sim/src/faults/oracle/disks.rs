@@ -2,10 +2,11 @@
 
 use bruit_core::limits::REPLICAS_MAX;
 use bruit_core::quorum::RosterVersion;
-use bruit_core::{Boot, Config, Life, Node, NodeId, Phase, Slot, Time, Version};
+use bruit_core::{Boot, Config, ElectionMode, Life, Node, NodeId, Phase, Slot, Time, Version};
 
 use crate::base::Index;
 use crate::faults::Plan;
+use crate::faults::layers::LayerChoice;
 use crate::kernel::{Cluster, Memory, Op, Violation};
 use crate::process::foreign;
 
@@ -96,7 +97,14 @@ impl Disks {
             None => healing.iter().any(|op| matches!(op, Op::Restart { node, .. } if node == index)),
         };
 
-        let available = cluster.indices().filter(is_available);
+        // A member without coordination counts as a voter that is down (rule G9), so no repair may rely on it.
+        let layers = LayerChoice::of(plan.acts.iter().map(|act| &act.op));
+        let takes_part = |index: &Index| {
+            config.election.mode != ElectionMode::Lease
+                || layers.for_member(cluster.id(*index)).has_coordination()
+        };
+
+        let available = cluster.indices().filter(is_available).filter(takes_part);
         available.map(|index| Disk::read(index, cluster, plan, config)).collect::<Result<_, _>>().map(Self)
     }
 

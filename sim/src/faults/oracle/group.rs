@@ -5,6 +5,7 @@ use bruit_core::{Node, Phase};
 use super::disks::Disks;
 use super::requests::Part;
 use crate::base::{Index, mix};
+use crate::faults::layers::LayerChoice;
 use crate::faults::{DELAY, Plan};
 use crate::kernel::{Cluster, Op, Sim, Violation};
 use crate::network::Link;
@@ -17,15 +18,20 @@ pub(super) struct Group<'a> {
     pub(super) needs_replicas: bool,
     pub(super) members: Vec<Index>,
     pub(super) has_all_members: bool,
+    /// The members without coordination that still have their faults.
+    bystanders: Vec<Index>,
     /// Whether only one process remains, and has reached no other member since it started.
     pub(super) is_stranded: bool,
 }
 
 impl<'a> Group<'a> {
     pub(super) fn new(plan: &'a Plan, parts: &[Part]) -> Self {
+        let needs_voters = parts.contains(&Part::Lock);
+        let layers = LayerChoice::of(plan.acts.iter().map(|act| &act.op));
         Self {
             plan,
-            needs_voters: parts.contains(&Part::Lock),
+            needs_voters,
+            bystanders: if needs_voters { layers.without_coordination } else { Vec::new() },
             needs_replicas: parts.contains(&Part::Register),
             members: Vec::new(),
             has_all_members: false,
@@ -53,11 +59,18 @@ impl<'a> Group<'a> {
 
         self.members.extend(&added);
         self.has_all_members = self.members.len() == disks.0.len();
+
+        // An operator repairs the cluster only while all members are reachable.
+        let mut healed = self.members.clone();
+        if self.has_all_members {
+            healed.extend(&self.bystanders);
+            added.append(&mut self.bystanders);
+        }
         if added.is_empty() {
             return Ok(has_shrunk);
         }
 
-        sim.heal_links_between(&self.members, &Link::with_delay(DELAY))?;
+        sim.heal_links_between(&healed, &Link::with_delay(DELAY))?;
         for op in self.plan.healing() {
             let is_for_added = op.subjects().first().is_some_and(|subject| added.contains(subject));
 

@@ -125,3 +125,18 @@ fn request_for_an_unknown_member_is_rejected() {
 
     assert_eq!(cluster.lan.answers.pop(), Some((4, Err(Rejected::UnknownMember(NodeId(9))))));
 }
+
+#[test]
+fn leader_that_loses_its_lease_reviews_its_requests_in_the_same_tick() {
+    let mut cluster = Cluster::new();
+    cluster.lan.inbound_blocked.push(3);
+    let request = AdminRequest::new(AdminOp::RemoveVoter(NodeId(1))).within(Duration::from_secs(10));
+    cluster.lan.command(3, Command::Administer(request));
+    let Some((_, Ok(Answer::RequestStarted(id)))) = cluster.lan.answers.pop() else {
+        panic!("no request id")
+    };
+
+    // The network asserts that no tick asks for another one at once (rule G3).
+    assert!(cluster.admin_result(id).is_err());
+    assert_eq!(cluster.voters_on(2), node_ids(&[1, 2, 3]));
+}
