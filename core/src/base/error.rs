@@ -609,7 +609,7 @@ impl fmt::Display for Rejected {
                 "{id} cannot vote yet: it has not adopted the current roster; retry in a few seconds"
             ),
             Self::LastVoter => {
-                write!(f, "this member is the only voter; add another voter before it gives up its vote")
+                write!(f, "the only voter cannot give up its vote; add another voter first")
             }
             Self::GaveUpVote(id) => {
                 write!(f, "{id} has given up its vote; restart it before making it a voter again")

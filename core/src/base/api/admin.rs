@@ -149,8 +149,8 @@ impl fmt::Display for AdminError {
                 f.write_str(&crate::base::text::escaped(message))
             }
             Self::Unknown => f.write_str(
-                "outcome unknown: the command was sent, but no result has arrived; check the roster or the \
-                 registers before you repeat it",
+                "outcome unknown: the command was sent, but no result has arrived, and a paused member can still \
+                 run it; check the roster or the registers once that member responds or has been killed",
             ),
         }
     }

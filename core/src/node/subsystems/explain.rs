@@ -124,7 +124,7 @@ impl<'a> Explainer<'a> {
         let holders = if names.is_empty() { "another voter".into() } else { join_names(&names) };
 
         let cause = if self.extended.registers.trust_disk {
-            "a torn, damaged or lost log"
+            "a recent change of the voters, or a torn, damaged or lost log"
         } else {
             "a restart without `registers.trust_disk`"
         };

@@ -37,7 +37,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut sigterm = signal(SignalKind::terminate())?;
     let listener = TcpListener::bind(std::env::var("LEDGER_HTTP").unwrap_or("127.0.0.1:8080".into())).await?;
 
-    let (bruit, partitions) = ledger::start(Console).await?;
+    let (bruit, partitions) = tokio::select! {
+        started = ledger::start(Console) => started?,
+        _ = sigterm.recv() => return Ok(()),
+    };
     let routes = probes(bruit.clone()).route("/accounts/{key}", get(move |key| lookup(partitions, key)));
     tokio::spawn(axum::serve(listener, routes).into_future());
 

@@ -17,7 +17,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 async fn run(warehouse: Warehouse, shutdown: impl Future) -> Result<(), Box<dyn Error>> {
-    let bruit = Builder::from_env()?.connect().await?;
+    tokio::pin!(shutdown);
+    let bruit = tokio::select! { biased;
+        bruit = Builder::from_env()?.connect() => bruit?,
+        _ = &mut shutdown => return Ok(()),
+    };
     bruit.spawn_shards(ShardSet::new("queues", 4), move |shard| work(shard, warehouse.clone()))?;
     tokio::select! { biased;
         reason = bruit.stopped() => return Err(reason.into()), // the supervisor restarts the process

@@ -18,18 +18,13 @@ pub(crate) fn departed_voters_hint(node: &Node) -> Option<String> {
     } else {
         "have left but still count as voters"
     };
-    let force = if node.election().leadership() == Leadership::NoQuorum {
-        " (add --force, because there is no leader)"
+    let remedy = if node.election().leadership() == Leadership::NoQuorum {
+        "start the voters again, and use `bruit roster set --force` only if they are permanently lost"
     } else {
-        ""
+        "to remove a voter permanently, run `bruit roster remove`"
     };
 
-    (!departed.is_empty()).then(|| {
-        format!(
-            "{} {verb}; to remove a voter permanently, omit it from `bruit roster set`{force}",
-            departed.join(", ")
-        )
-    })
+    (!departed.is_empty()).then(|| format!("{} {verb}; {remedy}", departed.join(", ")))
 }
 
 pub(crate) fn has_left(node: &Node, id: NodeId) -> bool {

@@ -444,9 +444,10 @@ impl RequestHandler {
     pub(crate) fn find(&self, text: &str) -> Result<NodeId, Refusal> {
         let named = self.bruit.read(|node| node.member_by_name(text).map(|member| member.id));
         let number = || text.strip_prefix('n').unwrap_or(text).parse().ok().map(NodeId);
-        named
-            .or_else(number)
-            .ok_or_else(|| format!("{} is neither a member name nor an id such as n42", quoted(text)).into())
+        named.or_else(number).ok_or_else(|| {
+            let text = quoted(text);
+            format!("{text} is neither a member name nor an id such as n42; has it joined yet?").into()
+        })
     }
 
     fn ping(&self, member: &str, addr: Option<SocketAddr>) -> Result<Reply, Refusal> {

@@ -35,7 +35,7 @@ pub(crate) fn describe_removal(node: &Node, left: LeftForGood) -> String {
         _ if other_voters(node) == 0 => format!("{name} is still a voter, because it is the only one"),
         LeftForGood { acknowledged: false, .. } => format!(
             "{name} is still a voter, and its request to be removed may not have reached any member: if \
-             `bruit status` on another member keeps listing it, remove it with `bruit roster set`"
+             `bruit status` on another member keeps listing it, run `bruit roster remove {name}`"
         ),
         LeftForGood { .. } => format!(
             "{name} is still a voter: the leader did not remove its vote in time, but will as soon as it \
@@ -70,7 +70,7 @@ pub(crate) fn refused(node: &Node, rejected: &Rejected) -> String {
     match rejected {
         Rejected::LastVoter => format!(
             "this member is the only voter, and the roster cannot be changed without one; add another \
-             voter with `bruit roster set`, {alternative}"
+             voter with `bruit roster add`, {alternative}"
         ),
         Rejected::TooFewVoters => format!(
             "removing this member's vote would lose the quorum; missing voters: {}. Start one of them, \
