@@ -167,6 +167,13 @@ impl Requests {
         }
     }
 
+    /// Ends an event. One tick can route the requests several times, because administrative jobs run in between.
+    pub(crate) fn on_event_ended(&mut self) {
+        if let Some(protocol) = &mut self.0 {
+            protocol.is_tick = false;
+        }
+    }
+
     /// Records that a member has failed, returned or restarted.
     pub(crate) fn on_member_changed(&mut self) {
         if let Some(protocol) = &mut self.0 {

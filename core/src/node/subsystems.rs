@@ -458,6 +458,7 @@ impl Subsystems {
                 self.drain_signals(cx);
                 self.update_upper_layers(cx);
             }
+            self.upper.get_mut().requests.on_event_ended();
         }
 
         let has_queued = !self.upper.is_idle() && self.upper.get().broadcast.has_queued();

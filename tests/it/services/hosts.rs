@@ -41,6 +41,23 @@ fn timeline_of<S: 'static>(test: Test<S>) -> Vec<Line> {
 }
 
 #[test]
+fn link_delay_postpones_the_first_contact() {
+    let service = |host: Host, first_contact: Arc<AtomicU64>| async move {
+        let started = tokio::time::Instant::now();
+        let bruit = start(&host).await;
+        while bruit.members().len() < 2 {
+            sleep(millis(1)).await;
+        }
+
+        first_contact.fetch_max(started.elapsed().as_millis() as u64, Relaxed);
+        pending::<()>().await;
+    };
+
+    let test = check(Arc::default, service).nodes(2..=2).seeds(0..1).faults([]).link_delay(millis(150));
+    test.finally("a join takes a round trip", |run| run.state().load(Relaxed) >= 300).run();
+}
+
+#[test]
 fn a_panic_in_a_detached_task_fails_the_run() {
     let service = |host: Host, ()| async move {
         tokio::spawn(async move {

@@ -178,7 +178,7 @@ impl Protocol {
     pub(super) fn flush(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.channels.batchable.clear();
         self.channels.flush_prompt(peers, cx);
-        if core::mem::take(&mut self.is_tick) {
+        if self.is_tick {
             self.channels.flush_due(peers, cx);
         }
     }

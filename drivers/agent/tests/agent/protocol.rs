@@ -214,6 +214,11 @@ fn commands_still_work_at_the_subscription_limit() {
 
     let _idle: Vec<_> = (0..256).map(|_| Client::with_codes(&agent)).collect();
     assert_eq!(Client::connect(&agent.control).request(r#"{"do":"hello"}"#)["code"], "overloaded");
+
+    // If each of these waited for a slot in turn, the last one would exceed the client's timeout.
+    let mut queued: Vec<_> = (0..120).map(|_| Client::connect(&agent.control)).collect();
+    let refusal = queued.last_mut().expect("a client").read();
+    assert!(refusal["refused"].as_str().is_some_and(|text| text.contains("too many connections")));
 }
 
 #[test]

@@ -22,6 +22,8 @@ struct Usage {
     /// The number of open connections, including subscriptions.
     connections: usize,
     subscriptions: usize,
+    /// Whether a connection has waited in vain, and none has been admitted since.
+    is_saturated: bool,
 }
 
 impl Capacity {
@@ -32,8 +34,15 @@ impl Capacity {
     /// Waits briefly for a free connection slot. Returns whether one is free.
     pub(super) fn await_free_slot(&self) -> bool {
         let is_full = |used: &mut Usage| used.connections - used.subscriptions >= CALLERS_MAX;
-        let waited = self.slot_freed.wait_timeout_while(self.lock(), ADMISSION_TIMEOUT, is_full);
-        !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
+
+        // Connections are accepted one at a time, so those behind a refused one have waited already.
+        let used = self.lock();
+        let timeout = if used.is_saturated { Duration::ZERO } else { ADMISSION_TIMEOUT };
+        let waited = self.slot_freed.wait_timeout_while(used, timeout, is_full);
+
+        let (mut used, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        used.is_saturated = is_full(&mut used);
+        !used.is_saturated
     }
 
     pub(super) fn add_connection(&self) {
