@@ -87,6 +87,8 @@ exemptions! {
         LostMajority: "Lost registers need a recovery, and do not start empty",
         /// A forced roster has dropped a voter or a replica, and no recovery has settled that.
         ForcedRoster: "They still need a majority of the previous voters, or a [recovery]",
+        /// A roster was forced while an earlier release ran, and no registers have been stored yet (rule I7).
+        OldReleaseForce: "Beside an earlier release, a force can make unused registers need one too",
         /// A member has stored the registers of a cluster that was created separately.
         OtherGeneration: "replaces no copy until an operator chooses it",
         /// An operator has removed a voter with the command that does not wait for evidence.

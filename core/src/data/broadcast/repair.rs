@@ -48,6 +48,8 @@ const HISTORY_PEERS: usize = 3;
 const HISTORY_PEERS_MAX: usize = 12;
 /// The number of members to poll, if available, before concluding that no member knows a message.
 const UNKNOWN_POLL_PEERS: usize = 64;
+/// How many members that miss their probes are polled in the time that a poll waits for any other member.
+const UNRESPONSIVE_POLLS_PER_WAIT: u32 = 8;
 /// The maximum number of known sources for the missing messages of an epoch.
 const SOURCES_MAX: usize = 4;
 /// After this many unsuccessful requests, ask another member even if the current one seems to have a response
@@ -367,7 +369,10 @@ impl Repairs {
         // An unlimited backoff would delay the poll, and let each silent member prolong it by minutes. With
         // per-origin order, that holds back all later messages.
         let delay = retry_delay(response_timeout(bcx), schedule.attempts, settings.lost_after);
-        let limit = |poll: &Poll| poll.interval_max(settings.lost_after).max(round_trip_timeout(bcx));
+        let expects_response = to.is_none_or(|to| bcx.peers.is_responsive(to));
+        let response_wait =
+            round_trip_timeout(bcx) / if expects_response { 1 } else { UNRESPONSIVE_POLLS_PER_WAIT };
+        let limit = |poll: &Poll| poll.interval_max(settings.lost_after).max(response_wait);
         let until_poll = settings.lost_after.saturating_sub(age).max(response_timeout(bcx));
         schedule.due = now + delay.min(schedule.poll.as_ref().map_or(until_poll, limit));
         to.map(|to| (to, runs))

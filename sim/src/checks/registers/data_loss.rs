@@ -50,6 +50,8 @@ pub(crate) struct DataLoss {
     dropping: Vec<NodeId>,
     /// The voters and replicas that a forced roster has dropped.
     dropped: BTreeSet<NodeId>,
+    /// Whether an earlier release has run under a forced roster, and so cannot tell whether it dropped a voter (rule I7).
+    has_forced_old_release: bool,
     /// Whether a recovery has completed since then, in a cluster with one roster.
     has_recovered: bool,
     /// Whether a majority of some replica set has been damaged at the same time.
@@ -81,6 +83,9 @@ impl DataLoss {
             }
             Happening::Durable { node, slot: Slot::RegistersLog, .. } => _ = self.stored.insert(node),
             Happening::Handled { node } => {
+                self.has_forced_old_release |= nodes
+                    .node(node)
+                    .is_some_and(|node| is_old_release(node) && node.quorum().life().turn() > 0);
                 if self.stored.remove(&node) {
                     self.on_stored(nodes.node(node)?);
                 }
@@ -138,11 +143,13 @@ impl DataLoss {
         let is_still_affected = !self.has_recovered
             || leader.election().token(leader.now()).is_none()
             || all_nodes(nodes).any(|node| self.dropped.contains(&node.id()));
+        let lacks_first_table = self.origins.is_empty() || self.has_requested_recovery && is_still_affected;
 
         Exemption::LostMajority
             .when(self.has_damaged_majority)
             .or(Exemption::OtherGeneration.when(has_other_generation))
             .or(Exemption::ForcedRoster.when(!self.dropped.is_empty() && is_still_affected))
+            .or(Exemption::OldReleaseForce.when(self.has_forced_old_release && lacks_first_table))
     }
 
     fn dropped_by(&self, command: &Command, nodes: &dyn Nodes) -> Vec<NodeId> {

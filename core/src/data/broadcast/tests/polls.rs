@@ -92,3 +92,23 @@ fn member_without_a_direct_link_delays_a_loss_report_only_briefly() {
     run_without(&mut lan, "blocked", LOST_AFTER_MILLIS * 4);
     assert_eq!(lan.delivered(2), ["lost 1-1", "later"]);
 }
+
+#[test]
+fn long_timeout_does_not_multiply_with_the_members_that_miss_probes() {
+    let lost_after = Duration::from_millis(LOST_AFTER_MILLIS);
+    let request_timeout = Duration::from_secs(3);
+    let settings =
+        BroadcastConfig { lost_after, request_timeout, order: Order::Origin, ..BroadcastConfig::relay() };
+    let mut lan = lan(11, settings);
+    lan.set_broken_links((4..=11).map(|other| (2, other)));
+    lan.run(40_000);
+
+    lan.send_text(1, "blocked");
+    run_without(&mut lan, "blocked", 100);
+    lan.send_text(1, "later");
+    run_without(&mut lan, "blocked", 1_000);
+    lan.nodes.remove(&1);
+
+    run_without(&mut lan, "blocked", LOST_AFTER_MILLIS + 75_000);
+    assert_eq!(lan.delivered(2), ["lost 1-1", "later"]);
+}
