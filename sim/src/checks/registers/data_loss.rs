@@ -143,7 +143,8 @@ impl DataLoss {
         let is_still_affected = !self.has_recovered
             || leader.election().token(leader.now()).is_none()
             || all_nodes(nodes).any(|node| self.dropped.contains(&node.id()));
-        let lacks_first_table = self.origins.is_empty() || self.has_requested_recovery && is_still_affected;
+        let lacks_first_table =
+            self.replica_sets.is_empty() || self.has_requested_recovery && is_still_affected;
 
         Exemption::LostMajority
             .when(self.has_damaged_majority)

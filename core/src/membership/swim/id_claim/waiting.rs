@@ -121,11 +121,16 @@ impl Waiting {
             NameState::Unknown if !self.reported_unknown.contains(&from) => self.reported_unknown.push(from),
             NameState::NotJoined | NameState::Unknown => {}
             NameState::Held(holder) => {
-                self.last_report = now;
                 self.seniority = self.seniority.min(holder.seniority);
 
                 let claim = |holder: Holder| Claim::new(holder.incarnation, holder.state);
                 let newest = self.holder.is_none_or(|stored| claim(stored) <= claim(holder));
+
+                // A holder can fail before its last record has spread. The members that miss that record report an
+                // older one as Down, which is no sign of life.
+                if newest || holder.state.is_live() {
+                    self.last_report = now;
+                }
                 // A join target that lacks the holder's record reports no address. Such a report must not
                 // replace a complete report of the same state and incarnation.
                 let complete = self.holder.is_none_or(|stored| {
@@ -352,6 +357,16 @@ mod tests {
         for name in [NameState::Held(left), NameState::Held(here)] {
             assert_eq!(steps(&mut waiting(&[(2, name)]), START), [Next::ClaimId], "{name:?}");
         }
+    }
+
+    // Rule A2a.
+    #[test]
+    fn holder_is_challenged_if_the_members_report_only_its_older_record_as_down() {
+        let mut waiting = waiting(&[(2, NameState::Held(holder_in(MemberState::Alive, 6)))]);
+        let now = START + Config::lan("test").membership.join_wait;
+        waiting.on_answer(addr(3), NameState::Held(holder_in(MemberState::Down, 5)), now);
+
+        assert!(steps(&mut waiting, now).contains(&Next::Ask { to: addr(9), nonce: 41 }));
     }
 
     // Rule A2a.
