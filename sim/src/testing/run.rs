@@ -17,7 +17,7 @@ use crate::base::{hash_bytes, mix, panics};
 use crate::checks::timeline::Line;
 use crate::faults::{Act, DELAY, Plan, trial};
 use crate::kernel::{Check, Cluster, Op, Sim, Violation};
-use crate::network::{Link, NetworkConfig};
+use crate::network::{Delay, Link, NetworkConfig};
 use crate::process::{Epochs, Process};
 
 /// The default warm-up, in lease durations. A new cluster needs a little more than five lease durations to
@@ -188,7 +188,10 @@ impl<P: Process + 'static> Runner<'_, P> {
             return trial::begin(sim, &start);
         }
 
-        start.network = NetworkConfig::uniform(Link::with_delay(DELAY));
+        // A constant delay is a setting of the test, and no fault, so the warm-up has it too.
+        let delay = plan.network.link.delay;
+        let delay = if matches!(delay, Delay::Constant(_)) { delay } else { DELAY };
+        start.network = NetworkConfig::uniform(Link::with_delay(delay));
         let faults: Vec<Act> = start.acts.extract_if(.., |act| !act.op.affects_startup()).collect();
         trial::begin(sim, &start)?;
         self.warm_up(sim)?;

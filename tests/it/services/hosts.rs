@@ -49,7 +49,7 @@ fn link_delay_postpones_the_first_contact() {
             sleep(millis(1)).await;
         }
 
-        first_contact.fetch_max(started.elapsed().as_millis() as u64, Relaxed);
+        first_contact.fetch_max(started.elapsed().as_millis().try_into().unwrap(), Relaxed);
         pending::<()>().await;
     };
 
