@@ -29,8 +29,11 @@ pub(crate) fn a_removed_member_reports_why_it_has_stopped(kinds: [DriverKind; 3]
         || ["has_quorum", "has_leader"].map(|name| on_either!(&a, bruit => bruit.metrics().get(name)));
     until("the member has a leader", || gauges() == [Some(1); 2]);
 
-    c.command(Command::RemovePeer(a.id())).expect("the member is known");
-    until("the member stops", || a.is_stopped());
+    // A removal concerns one incarnation, and the member may just have published the next (rule A7).
+    until("the member stops", || {
+        _ = c.command(Command::RemovePeer(a.id()));
+        a.is_stopped()
+    });
     let reason = match &a {
         Node::Udp { bruit, .. } => bruit.stopped(),
         Node::Tokio { bruit, host, .. } => host.handle.block_on(bruit.stopped()),
