@@ -99,6 +99,8 @@ exemptions! {
     liveness {
         /// With the tiny limits for tests, a leader resigns and rejects requests under load by design.
         TinyLimits,
+        /// A lease has issued the 100 tokens of the tiny limits (rule E21).
+        UsedUpTokens,
         /// The leader's lock table is full of entries that running members want.
         FullLockTable,
         /// A lock's token has fallen, so that the register fence of an earlier holder ends the lock (rule
