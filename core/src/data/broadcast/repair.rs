@@ -369,6 +369,8 @@ impl Repairs {
         // An unlimited backoff would delay the poll, and let each silent member prolong it by minutes. With
         // per-origin order, that holds back all later messages.
         let delay = retry_delay(response_timeout(bcx), schedule.attempts, settings.lost_after);
+
+        // A member that misses its probes will probably not respond, so the next request need not wait for it.
         let expects_response = to.is_none_or(|to| bcx.peers.is_responsive(to));
         let response_wait =
             round_trip_timeout(bcx) / if expects_response { 1 } else { UNRESPONSIVE_POLLS_PER_WAIT };

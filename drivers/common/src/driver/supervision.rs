@@ -139,7 +139,7 @@ impl Driver {
         (missed >= CHECKS_PER_LEASE).then(|| self.heartbeat_interval() * missed)
     }
 
-    /// Gives up the work of the runtimes that have been blocked for one TTL, and resumes that of the others.
+    /// Ends the tokens of each runtime that has been blocked for one TTL, and resumes its shards once it runs again.
     pub(super) fn check_heartbeats(&mut self, out: &mut Outbox) {
         let now = self.clock.now();
         if self.supervisors.next_check.is_none_or(|at| now < at) {
