@@ -39,7 +39,6 @@ pub(crate) struct VoterHistory {
     pub(super) ids: BTreeSet<NodeId>,
     /// When a voter last restarted without its promises, after which fencing tokens may fall (rule E5).
     pub(crate) forgot_at: Option<Time>,
-    has_lost_disk: bool,
     latest_rosters: BTreeMap<NodeId, KnownRoster>,
     /// The rosters that voters have lost with their disks.
     lost_rosters: Vec<(NodeId, KnownRoster)>,
@@ -73,7 +72,6 @@ impl VoterHistory {
                 let Some(voter) = nodes.node(node).filter(|node| self.ids.contains(&node.id())) else {
                     return;
                 };
-                self.has_lost_disk |= memory != Memory::Disk;
                 if memory != Memory::Disk || !voter.config().election.durable {
                     self.forgot_at = Some(nodes.now());
                 }
@@ -150,10 +148,5 @@ impl VoterHistory {
             }
             _ => {}
         }
-    }
-
-    /// Returns whether a voter has restarted without its latest disk.
-    pub(crate) const fn has_lost_disk(&self) -> bool {
-        self.has_lost_disk
     }
 }
