@@ -68,10 +68,9 @@ pub(super) fn generation_of(index: Index, cx: &CheckContext<'_>) -> Life {
 pub(super) mod fixture {
     use core::time::Duration;
 
-    use bruit_core::quorum::{Roster, RosterChange, Seat};
-    use bruit_core::{Command, Config, ElectionMode, Event, Node, NodeId, Time};
+    use bruit_core::{Config, ElectionMode, Event, Node, Time};
 
-    use crate::checks::fixture::{config, node};
+    use crate::checks::fixture::{config, join_with_voters, node};
 
     pub(in crate::checks) fn lease_config() -> Config {
         let mut config = config();
@@ -92,12 +91,8 @@ pub(super) mod fixture {
         after: Duration,
     ) -> (Node, Duration) {
         let mut node = node(id, epoch, lease_config());
-        let nodes = [(NodeId(id), Seat::voter(format!("n{id}")))].into();
-        let roster = Roster { nodes, ..Roster::default() };
-
         let mut now = Time::ZERO + start;
-        node.handle(Event::Command(Command::Join { seeds: Vec::new() }), now);
-        node.handle(Event::Command(Command::ChangeRoster(RosterChange::Replace(roster))), now);
+        join_with_voters(&mut node, [id], now);
 
         while now < Time::ZERO + after || node.election().token(now).is_none() {
             now = node.next_wake().expect("a running node always has a timer");

@@ -7,20 +7,22 @@ use core::time::Duration;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use bruit_core::quorum::{Roster, RosterChange, Seat};
+use bruit_core::wire::{Alive, Message, Record};
 use bruit_core::{
-    Answer, Boot, Command, Config, Incarnation, Member, MemberChange, MemberState, MessageId, Node, NodeId,
-    Notice, Slot, Tags, Time, Version,
-    broadcast::{Mark, Pending, Usage},
+    Answer, Boot, Command, Config, ElectionMode, Event, Incarnation, Member, MemberChange, MemberState,
+    MessageId, Node, NodeId, Notice, Rejected, Slot, Tags, Time, Version, Write,
+    broadcast::{Mark, Usage},
     virtual_addr,
 };
 
 use super::{Audit, Bounds, Checks, Nodes, Traffic};
 use crate::base::Index;
 use crate::kernel::{Check, Happening, Memory, Violation};
-use crate::network::{BRUIT_PORT, CutId, Fate, Partition};
+use crate::network::{BRUIT_PORT, CutId, Fate, Partition, forge};
 use crate::process::{Status, ZERO_OFFSET_SEED};
 
-pub(super) use broadcast::{mark, message};
+pub(super) use broadcast::{FIRST, mark, message};
 
 /// The cluster state that the checks inspect.
 #[derive(Default)]
@@ -34,7 +36,7 @@ struct FakeCluster {
     roots: BTreeMap<usize, u64>,
     cached: BTreeSet<(usize, MessageId)>,
     marks: BTreeMap<usize, Vec<Mark>>,
-    usage: BTreeMap<usize, (Usage, Pending)>,
+    held_back: BTreeMap<usize, usize>,
     disks: BTreeMap<Index, BTreeMap<Slot, Vec<u8>>>,
     delay_min: Duration,
     traffic: Option<Traffic>,
@@ -146,11 +148,7 @@ impl Nodes for FakeCluster {
     }
 
     fn usage(&self, index: Index) -> Usage {
-        self.usage.get(&index.get()).map(|(usage, _)| *usage).unwrap_or_default()
-    }
-
-    fn pending(&self, index: Index) -> Pending {
-        self.usage.get(&index.get()).map(|(_, pending)| *pending).unwrap_or_default()
+        Usage { held_back: self.held_back.get(&index.get()).copied().unwrap_or(0), ..Usage::default() }
     }
 }
 
@@ -173,6 +171,29 @@ pub(super) fn node(id: u64, epoch: u64, config: Config) -> Node {
     let node = Node::new(boot, config, Time::ZERO).expect("the fixture's boots are valid");
     assert_eq!(node.incarnation(), incarnation(epoch, 0));
     node
+}
+
+/// Makes a node join alone, and gives it a roster of these voters.
+pub(super) fn join_with_voters(node: &mut Node, voters: impl IntoIterator<Item = u64>, now: Time) {
+    let nodes = voters.into_iter().map(|id| (NodeId(id), Seat::voter(format!("n{id}")))).collect();
+    let change = RosterChange::Replace(Roster { nodes, ..Roster::default() });
+    node.handle(Event::Command(Command::Join { seeds: Vec::new() }), now);
+    node.handle(Event::Command(Command::ChangeRoster(change)), now);
+}
+
+/// Returns a datagram with one message between the members with these ids.
+pub(super) fn datagram<'a>(from: u64, to: u64, message: impl Into<Message<'a>>) -> Vec<u8> {
+    forge::datagram(&forge::header("fixture", NodeId(from), NodeId(to)), &[message.into()])
+}
+
+/// Returns the datagram in which member 1 sends its record to member 2, as it does to contact a Down member.
+pub(super) fn contact() -> Vec<u8> {
+    let record = forge::record(1, incarnation(1, 0)).encode();
+    datagram(1, 2, Alive(Record::read(&record).expect("the record was just encoded")))
+}
+
+pub(super) fn kv_put(key: &str) -> Command {
+    Command::Kv(vec![Write::put(key, "v")])
 }
 
 pub(super) const fn incarnation(epoch: u64, counter: u32) -> Incarnation {
@@ -198,16 +219,28 @@ pub(super) fn member(id: u64, counter: u32, state: MemberState) -> Member<'stati
 
 impl Fixture {
     pub(super) fn new(members: usize, check: &'static str) -> Self {
-        Self::configured(members, check, config())
+        Self::configured(members, check, |_| {})
     }
 
-    pub(super) fn configured(members: usize, check: &'static str, config: Config) -> Self {
+    /// Like [`new`](Self::new), with the changes that `configure` makes to the settings of all members.
+    pub(super) fn configured(
+        members: usize,
+        check: &'static str,
+        configure: impl FnOnce(&mut Config),
+    ) -> Self {
+        let mut config = config();
+        configure(&mut config);
+
         let checks = Checks::new(&config, Duration::from_millis(30), 50_000).only(&[check]);
         let mut fixture = Self { id: check, checks, cluster: FakeCluster::default(), violation: None };
         for id in 1..=members {
             fixture.starts(node(id as u64, 1, config.clone()));
         }
         fixture
+    }
+
+    pub(super) fn with_leases(members: usize, check: &'static str) -> Self {
+        Self::configured(members, check, |config| config.election.mode = ElectionMode::Lease)
     }
 
     /// Makes the check record its misses, and returns them through the audit.
@@ -237,6 +270,15 @@ impl Fixture {
         self
     }
 
+    pub(super) fn after_secs(&mut self, seconds: u64) -> &mut Self {
+        self.after(Duration::from_secs(seconds))
+    }
+
+    /// Waits until the members must agree.
+    pub(super) fn settles(&mut self) -> &mut Self {
+        self.after(self.bounds().agreement)
+    }
+
     pub(super) fn starts(&mut self, node: Node) -> &mut Self {
         let index = self.cluster.nodes.len();
         self.cluster.nodes.push(Some(node));
@@ -260,16 +302,21 @@ impl Fixture {
         self.observes(&Happening::Command { node: Index::new(node), command })
     }
 
-    /// Process `node` receives a write to its member map, and accepts it.
-    pub(super) fn writes(&mut self, node: usize, command: &Command) -> &mut Self {
-        let answer = &Ok(Answer::Written(Version::default()));
-        self.receives_command(node, command).observes(&Happening::Answered { node: Index::new(node), answer })
+    pub(super) fn answers(&mut self, node: usize, answer: Result<Answer, Rejected>) -> &mut Self {
+        self.observes(&Happening::Answered { node: Index::new(node), answer: &answer })
     }
 
     /// Process `node` receives a KV write, and accepts it with the timestamp 7.
     pub(super) fn writes_kv(&mut self, node: usize, command: &Command) -> &mut Self {
-        let answer = &Ok(Answer::Kv { version: Version { epoch: 7, number: 0 }, replaced: 0 });
-        self.receives_command(node, command).observes(&Happening::Answered { node: Index::new(node), answer })
+        let answer = Answer::Kv { version: Version { epoch: 7, number: 0 }, replaced: 0 };
+        self.receives_command(node, command).answers(node, Ok(answer))
+    }
+
+    /// Makes the node of a process execute a command. The check observes neither the command nor its notices.
+    pub(super) fn executes(&mut self, index: usize, command: Command) -> &mut Self {
+        let node = self.cluster.nodes[index].as_mut().expect("only a running process executes a command");
+        node.handle(Event::Command(command), self.cluster.now);
+        self.handles(index)
     }
 
     /// Makes each process report all members that it does not know yet as Up.
@@ -277,15 +324,20 @@ impl Fixture {
         for observer in 0..self.cluster.nodes.len() {
             for id in 1..=self.cluster.nodes.len() as u64 {
                 if id != observer as u64 + 1 && !self.cluster.views.contains_key(&(observer, NodeId(id))) {
-                    self.reports_member(observer, MemberChange::Up, id, 0);
+                    self.reports(observer, MemberChange::Up, id);
                 }
             }
         }
         self
     }
 
-    /// Makes `observer` report a change of member `id` at this incarnation counter, and updates its view.
-    pub(super) fn reports_member(
+    /// Makes `observer` report a change of member `id` at its first incarnation, and updates its view.
+    pub(super) fn reports(&mut self, observer: usize, change: MemberChange, id: u64) -> &mut Self {
+        self.reports_at(observer, change, id, 0)
+    }
+
+    /// Like [`reports`](Self::reports), at this incarnation counter.
+    pub(super) fn reports_at(
         &mut self,
         observer: usize,
         change: MemberChange,
@@ -341,7 +393,7 @@ impl Fixture {
     /// Replaces the node of a process.
     pub(super) fn sets_node(&mut self, index: usize, node: Node) -> &mut Self {
         self.cluster.nodes[index] = Some(node);
-        self.observes(&Happening::Handled { node: Index::new(index) })
+        self.handles(index)
     }
 
     /// Writes a slot, and makes it durable.
@@ -359,11 +411,13 @@ impl Fixture {
         self.observes(&Happening::Crashed { node: Index::new(node) })
     }
 
-    pub(super) fn restarts(&mut self, index: usize, node: Node) -> &mut Self {
-        self.restarts_with(index, node, Memory::Amnesia)
+    /// Restarts a process in this epoch, with an empty disk.
+    pub(super) fn restarts(&mut self, index: usize, epoch: u64) -> &mut Self {
+        self.restarts_with(index, epoch, Memory::Amnesia)
     }
 
-    pub(super) fn restarts_with(&mut self, index: usize, node: Node, memory: Memory) -> &mut Self {
+    pub(super) fn restarts_with(&mut self, index: usize, epoch: u64, memory: Memory) -> &mut Self {
+        let node = node(index as u64 + 1, epoch, self.checks.config.clone());
         self.cluster.nodes[index] = Some(node);
         self.observes(&Happening::Restarted { node: Index::new(index), memory })
     }
@@ -395,7 +449,7 @@ impl Fixture {
     /// Stops the node of a process without a notice.
     pub(super) fn stops(&mut self, node: usize) -> &mut Self {
         self.cluster.stopped.insert(node);
-        self.observes(&Happening::Handled { node: Index::new(node) })
+        self.handles(node)
     }
 
     /// Disables the detection of overdue timers, so that a test need not tick its nodes.
@@ -476,10 +530,8 @@ impl Fixture {
     /// Asserts that the check has reported no violation.
     #[track_caller]
     pub(super) fn assert_passes(&self) {
-        assert!(
-            self.violation.is_none(),
-            "{}",
-            self.violation.as_ref().expect("the assertion fails only with a violation")
-        );
+        if let Some(violation) = &self.violation {
+            panic!("{violation}");
+        }
     }
 }

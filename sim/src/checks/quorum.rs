@@ -22,20 +22,14 @@ pub(super) const fn is_same_cluster(one: (Life, RosterVersion), other: (Life, Ro
 }
 
 #[cfg(test)]
-use bruit_core::{
-    Command, Event, Node, NodeId, Time,
-    quorum::{NodeStatus, Roster, RosterChange, Seat},
-};
+use bruit_core::{Command, Event, Node, NodeId, Time, quorum::NodeStatus};
 
 /// Returns an isolated node with a roster of `voters` voters. It counts `up` of them as up, regardless of its
 /// view.
 #[cfg(test)]
 fn voter(id: u64, voters: u64, up: u64) -> Node {
     let mut node = super::fixture::node(id, 1, super::fixture::config());
-    let nodes = (1..=voters).map(|id| (NodeId(id), Seat::voter(format!("n{id}")))).collect();
-    let roster = Roster { nodes, ..Roster::default() };
-    node.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
-    node.handle(Event::Command(Command::ChangeRoster(RosterChange::Replace(roster))), Time::ZERO);
+    super::fixture::join_with_voters(&mut node, 1..=voters, Time::ZERO);
     for id in (1..=up).map(NodeId).filter(|other| *other != NodeId(id)) {
         node.handle(Event::Command(Command::SetStatus { id, status: NodeStatus::Up }), Time::ZERO);
     }

@@ -15,8 +15,6 @@ mod fixture {
     use bruit_core::shards::{ShardChange, ShardSet};
     use bruit_core::{Command, Event, Node, Notice, Time};
 
-    pub(super) use crate::checks::election::fixture::lease_config;
-
     pub(super) fn open() -> Command {
         Command::OpenShards(ShardSet::new("s", 2))
     }
@@ -27,7 +25,12 @@ mod fixture {
 
     /// Returns a node that runs alone, opens a set of two shards after 30 s, and runs until this time.
     pub(super) fn participant(id: u64, until: Duration) -> Node {
-        let (mut node, at) = crate::checks::election::fixture::leader(id, Duration::from_secs(30));
+        participant_from(id, Duration::from_secs(30), until)
+    }
+
+    /// Like [`participant`], for a node that opens the set at `start`.
+    pub(super) fn participant_from(id: u64, start: Duration, until: Duration) -> Node {
+        let (mut node, at) = crate::checks::election::fixture::leader(id, start);
         node.handle(Event::Command(open()), Time::ZERO + at);
         while let Some(now) = node.next_wake().filter(|now| *now <= Time::ZERO + until) {
             node.handle(Event::Tick, now);

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use bruit_core::MemberChange;
+use bruit_core::MemberChange::Down;
 
 use super::fixture::Fixture;
 use super::{EXEMPTIONS, REPLACED, TABLE};
@@ -74,7 +74,7 @@ fn every_safety_exemption_quotes_the_guarantees() {
 fn graded_run_continues_only_after_a_timed_clause() {
     let mut history = Fixture::new(2, "CM2");
     let audit = history.grades();
-    history.reports_member(0, MemberChange::Down, 2, 0).reports_member(1, MemberChange::Down, 1, 0);
+    history.reports(0, Down, 2).reports(1, Down, 1);
     history.assert_passes();
     assert_eq!(audit.misses().len(), 1);
 
@@ -83,41 +83,28 @@ fn graded_run_continues_only_after_a_timed_clause() {
     history.sends(0, &[0; 1_401]).assert_violation("above the mtu");
 }
 
-/// Runs a scenario, and returns the evaluation count of the check with this id.
-fn evaluations(scenario: &str, id: &str) -> u64 {
-    let scenario = Scenario::parse(scenario).expect("the scenario is valid");
-    let outcome = scenario::run(&scenario, 1, Vec::new());
+/// Runs a scenario in which `n3` of four members takes this step, and returns a check's evaluation count.
+fn evaluations(step: &str, id: &str) -> u64 {
+    let text = format!(
+        r#"
+        name = "departure"
+        about = "One of four members goes."
+        nodes = 4
+        for = "300s"
+        step = [{{ at = "20s", node = "n3", {step} }}]
+        "#
+    );
+    let outcome = scenario::run(&Scenario::parse(&text).expect("the scenario is valid"), 1, Vec::new());
     assert_eq!(outcome.verdict, Verdict::Passed);
     outcome.judged.iter().find(|(check, _)| *check == id).map_or(0, |(_, count)| *count)
 }
 
 #[test]
 fn every_remaining_view_is_checked_after_a_member_leaves() {
-    let leave = r#"
-        name = "leave"
-        about = "One of four leaves."
-        nodes = 4
-        for = "300s"
-        [[step]]
-        at = "20s"
-        op = "leave"
-        node = "n3"
-        within = "5s"
-    "#;
-    assert_eq!(evaluations(leave, "CM8"), 3, "the view of each remaining member is evaluated");
+    assert_eq!(evaluations(r#"op = "leave", within = "5s""#, "CM8"), 3);
 }
 
 #[test]
 fn every_remaining_view_is_checked_after_a_member_crashes() {
-    let crash = r#"
-        name = "crash"
-        about = "One of four crashes."
-        nodes = 4
-        for = "300s"
-        [[step]]
-        at = "20s"
-        op = "crash"
-        node = "n3"
-    "#;
-    assert_eq!(evaluations(crash, "CM1"), 3);
+    assert_eq!(evaluations(r#"op = "crash""#, "CM1"), 3);
 }

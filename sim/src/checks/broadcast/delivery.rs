@@ -162,7 +162,7 @@ mod tests {
 
     use bruit_core::broadcast::History;
 
-    use crate::checks::fixture::{Fixture, config, message, node};
+    use crate::checks::fixture::{FIRST, Fixture, config, node};
 
     /// Returns a duration that exceeds the delivery time limit in clusters of up to four members.
     fn bound() -> Duration {
@@ -173,12 +173,8 @@ mod tests {
     /// the third member still differs.
     fn delivered_by_two() -> Fixture {
         let mut history = Fixture::new(3, "CB4");
-        history
-            .all_members_up()
-            .after(Duration::from_secs(1))
-            .broadcasts(0, 1, b"a")
-            .caches(0, message(1, 1, 1));
-        history.delivers_message(1, message(1, 1, 1), b"a").caches(1, message(1, 1, 1)).has_root_hash(2, 7);
+        history.all_members_up().after_secs(1).broadcasts(0, 1, b"a").caches(0, FIRST);
+        history.delivers_message(1, FIRST, b"a").caches(1, FIRST).has_root_hash(2, 7);
         history
     }
 
@@ -200,7 +196,7 @@ mod tests {
     #[test]
     fn message_that_was_delivered_or_reported_lost_passes_the_check() {
         let mut history = delivered_by_two();
-        history.delivers_message(2, message(1, 1, 1), b"a").after(bound()).ends().assert_passes();
+        history.delivers_message(2, FIRST, b"a").after(bound()).ends().assert_passes();
         let mut history = delivered_by_two();
         history.reports_lost(2, 1, (1, 1)).after(bound()).ends().assert_passes();
     }
@@ -208,7 +204,7 @@ mod tests {
     #[test]
     fn message_evicted_from_all_caches_need_not_be_delivered() {
         let mut history = delivered_by_two();
-        history.evicts(0, message(1, 1, 1)).evicts(1, message(1, 1, 1)).after(bound()).ends().assert_passes();
+        history.evicts(0, FIRST).evicts(1, FIRST).after(bound()).ends().assert_passes();
     }
 
     #[test]
@@ -221,30 +217,24 @@ mod tests {
 
     #[test]
     fn joiner_must_deliver_cached_messages_only_if_history_is_enabled() {
-        let mut config = config();
-        config.broadcast.history = History::Cached;
-        let mut history = Fixture::configured(3, "CB4", config.clone());
-        history.all_members_up().broadcasts(0, 1, b"a").caches(0, message(1, 1, 1));
-        for node in [1, 2] {
-            history.delivers_message(node, message(1, 1, 1), b"a").caches(node, message(1, 1, 1));
-        }
-        history.after(Duration::from_secs(1)).starts(node(4, 1, config.clone())).all_members_up();
-        history.after(bound()).ends().assert_violation("n1:1:1");
+        let joiner_misses_message = |setting| {
+            let mut history = Fixture::configured(3, "CB4", |config| config.broadcast.history = setting);
+            history.all_members_up().broadcasts(0, 1, b"a").caches(0, FIRST);
+            for node in [1, 2] {
+                history.delivers_message(node, FIRST, b"a").caches(node, FIRST);
+            }
+            history.after_secs(1).starts(node(4, 1, config())).all_members_up().after(bound()).ends();
+            history
+        };
 
-        config.broadcast.history = History::SinceJoin;
-        let mut history = Fixture::configured(3, "CB4", config.clone());
-        history.all_members_up().broadcasts(0, 1, b"a").caches(0, message(1, 1, 1));
-        for node in [1, 2] {
-            history.delivers_message(node, message(1, 1, 1), b"a").caches(node, message(1, 1, 1));
-        }
-        history.after(Duration::from_secs(1)).starts(node(4, 1, config)).all_members_up();
-        history.after(bound()).ends().assert_passes();
+        joiner_misses_message(History::Cached).assert_violation("n1:1:1");
+        joiner_misses_message(History::SinceJoin).assert_passes();
     }
 
     #[test]
     fn partitioned_member_may_silently_miss_a_message_only_just_after_joining() {
         let misses_message_sent_at = |millis| {
-            let id = message(1, 1, 1);
+            let id = FIRST;
             let mut history = Fixture::new(3, "CB4");
             history.all_members_up().partitions(0, 2).partitions(1, 2);
 
@@ -262,7 +252,7 @@ mod tests {
     fn connected_member_must_deliver_a_message_sent_just_after_it_joined() {
         let mut history = Fixture::new(2, "CB4");
         history.all_members_up().after(Duration::from_millis(49));
-        history.broadcasts(0, 1, b"a").caches(0, message(1, 1, 1));
+        history.broadcasts(0, 1, b"a").caches(0, FIRST);
         history.after(bound()).ends().assert_violation("n1:1:1");
     }
 }

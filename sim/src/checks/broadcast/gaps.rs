@@ -207,67 +207,53 @@ mod tests {
     use std::borrow::Cow;
 
     use bruit_core::Notice;
-    use bruit_core::broadcast::{Mark, Order};
+    use bruit_core::broadcast::{Mark, Order, PersistSeen};
 
-    use crate::checks::fixture::{Fixture, config, mark, message};
+    use crate::checks::fixture::{FIRST, Fixture, mark, message};
+    use crate::kernel::Memory;
 
-    fn sent(count: u64, order: Order) -> Fixture {
-        let mut config = config();
-        config.broadcast.order = order;
-        let mut history = Fixture::configured(2, "CB3", config);
-        history.after(Duration::from_secs(1));
-        for seq in 1..=count {
+    /// Returns a history in which process 0 has sent five messages, and process 1 has delivered `seqs`.
+    fn delivered(seqs: &[u64], order: Order) -> Fixture {
+        let mut history = Fixture::configured(2, "CB3", |config| config.broadcast.order = order);
+        history.after_secs(1);
+        for seq in 1..=5 {
             history.broadcasts(0, seq, b"a");
+        }
+        deliver_all(&mut history, seqs);
+        history
+    }
+
+    fn deliver_all<'a>(history: &'a mut Fixture, seqs: &[u64]) -> &'a mut Fixture {
+        for seq in seqs {
+            history.delivers_message(1, message(1, 1, *seq), b"a");
         }
         history
     }
 
-    fn deliver_all(history: &mut Fixture, seqs: &[u64]) {
-        for seq in seqs {
-            history.delivers_message(1, message(1, 1, *seq), b"a");
-        }
-    }
-
     #[test]
     fn out_of_order_delivery_is_detected_only_with_per_origin_order() {
-        let mut history = sent(3, Order::Origin);
-        deliver_all(&mut history, &[2, 1]);
-
-        history.assert_violation("n1:1:1 after n1:1:2");
-        let mut history = sent(3, Order::Arrival);
-        deliver_all(&mut history, &[2, 1, 3]);
-        history.assert_passes();
+        delivered(&[2, 1], Order::Origin).assert_violation("n1:1:1 after n1:1:2");
+        delivered(&[2, 1, 3], Order::Arrival).assert_passes();
     }
 
     #[test]
     fn unreported_gap_is_detected() {
-        let mut history = sent(4, Order::Origin);
-        deliver_all(&mut history, &[1, 4]);
-        history.assert_violation("n1:1:2 was not reported as lost");
-
-        let mut history = sent(4, Order::Origin);
-        deliver_all(&mut history, &[1]);
-        history.reports_lost(1, 1, (2, 3));
-        deliver_all(&mut history, &[4]);
-        history.assert_passes();
+        delivered(&[1, 4], Order::Origin).assert_violation("n1:1:2 was not reported as lost");
+        deliver_all(delivered(&[1], Order::Origin).reports_lost(1, 1, (2, 3)), &[4]).assert_passes();
     }
 
     #[test]
     fn delivery_persisted_by_an_earlier_boot_is_not_a_gap() {
-        use crate::checks::fixture::node;
-        use crate::kernel::Memory;
-        use bruit_core::broadcast::PersistSeen;
-
-        let mut config = config();
-        config.broadcast.order = Order::Origin;
-        config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
-        let mut history = Fixture::configured(2, "CB3", config.clone());
+        let mut history = Fixture::configured(2, "CB3", |config| {
+            config.broadcast.order = Order::Origin;
+            config.broadcast.persist_seen = PersistSeen::BeforeDelivery;
+        });
         for seq in 1..=4 {
             history.broadcasts(0, seq, b"a");
         }
 
         deliver_all(&mut history, &[2, 3]);
-        history.crashes(1).restarts_with(1, node(2, 2, config), Memory::Disk);
+        history.crashes(1).restarts_with(1, 2, Memory::Disk);
         deliver_all(&mut history, &[1, 4]);
         history.assert_passes();
     }
@@ -275,61 +261,48 @@ mod tests {
     #[test]
     fn delivery_after_a_loss_report_is_detected() {
         for order in [Order::Origin, Order::Arrival] {
-            let mut history = sent(4, order);
+            let mut history = delivered(&[], order);
             history.reports_lost(1, 1, (1, 3)).assert_passes();
-            deliver_all(&mut history, &[2]);
-            history.assert_violation("reported as lost");
+            deliver_all(&mut history, &[2]).assert_violation("reported as lost");
         }
+    }
+
+    /// Returns a history in which process 2 has cached the first message for the poll time over `divisor`.
+    fn cached_by_a_peer(divisor: u32) -> Fixture {
+        let mut history = Fixture::new(3, "CB3");
+        let poll = history.bounds().broadcast.poll;
+        history.all_members_up().broadcasts(0, 1, b"a").delivers_message(2, FIRST, b"a").caches(2, FIRST);
+        history.after(poll / divisor);
+        history
     }
 
     #[test]
     fn loss_report_for_a_message_cached_by_a_peer_is_detected() {
-        let lost = |held_for: Duration| {
-            let mut history = Fixture::new(3, "CB3");
-            history
-                .all_members_up()
-                .broadcasts(0, 1, b"a")
-                .delivers_message(2, message(1, 1, 1), b"a")
-                .caches(2, message(1, 1, 1));
-            history.after(held_for).reports_lost(1, 1, (1, 1));
-            history
-        };
-
-        let poll = Fixture::new(3, "CB3").bounds().broadcast.poll;
-        lost(poll).assert_violation("but n3 is reachable and has number 1");
-        lost(poll / 2).assert_passes();
+        cached_by_a_peer(1)
+            .reports_lost(1, 1, (1, 1))
+            .assert_violation("but n3 is reachable and has number 1");
+        cached_by_a_peer(2).reports_lost(1, 1, (1, 1)).assert_passes();
     }
 
     #[test]
     fn message_may_be_lost_after_a_query_from_a_later_epoch() {
-        let poll = Fixture::new(3, "CB3").bounds().broadcast.poll;
-        let mut history = Fixture::new(3, "CB3");
-        history
-            .all_members_up()
-            .broadcasts(0, 1, b"a")
-            .delivers_message(2, message(1, 1, 1), b"a")
-            .caches(2, message(1, 1, 1));
-
         let query = Notice::Query {
             id: message(1, 2, 1),
             name: "load".into(),
             payload: Cow::Borrowed(&[]),
             within: Duration::from_secs(1),
         };
-        history.after(poll).notices(1, &query).reports_lost(1, 1, (1, 1)).assert_passes();
+        cached_by_a_peer(1).notices(1, &query).reports_lost(1, 1, (1, 1)).assert_passes();
     }
 
     #[test]
     fn message_may_be_lost_once_it_is_two_epochs_old() {
         let lost = |epochs: &[u64]| {
-            let mut history = Fixture::new(3, "CB3");
-            let first = message(1, 1, 1);
-            let poll = history.bounds().broadcast.poll;
-            history.all_members_up().broadcasts(0, 1, b"a").delivers_message(2, first, b"a").caches(2, first);
+            let mut history = cached_by_a_peer(1);
             for &epoch in epochs {
                 history.has_mark(1, Mark { epoch, ..mark(1, (0, 1), &[(1, 1)]) });
             }
-            history.after(poll).reports_lost(1, 1, (1, 1));
+            history.reports_lost(1, 1, (1, 1));
             history
         };
 
@@ -339,12 +312,11 @@ mod tests {
 
     #[test]
     fn invalid_loss_reports_are_detected() {
-        let mut history = sent(4, Order::Arrival);
-        deliver_all(&mut history, &[2]);
+        let mut history = delivered(&[2], Order::Arrival);
         history.reports_lost(1, 1, (1, 3)).assert_violation("delivered number 2");
-        sent(4, Order::Arrival).reports_lost(1, 1, (4, 5)).assert_violation("never sent");
-        sent(4, Order::Arrival).reports_lost(1, 1, (3, 2)).assert_violation("not a range");
-        sent(4, Order::Arrival)
+        delivered(&[], Order::Arrival).reports_lost(1, 1, (5, 6)).assert_violation("never sent");
+        delivered(&[], Order::Arrival).reports_lost(1, 1, (3, 2)).assert_violation("not a range");
+        delivered(&[], Order::Arrival)
             .reports_lost(1, 1, (1, 2))
             .reports_lost(1, 1, (2, 3))
             .assert_violation("second time");
@@ -352,26 +324,22 @@ mod tests {
 
     #[test]
     fn silently_skipped_message_is_detected() {
-        let mut history = sent(5, Order::Arrival);
-        deliver_all(&mut history, &[1, 3]);
+        let mut history = delivered(&[1, 3], Order::Arrival);
         history.has_mark(1, mark(1, (3, 3), &[])).ends().assert_violation("n1:1:2 counts as settled");
 
-        let mut history = sent(5, Order::Arrival);
-        deliver_all(&mut history, &[1, 3]);
+        let mut history = delivered(&[1, 3], Order::Arrival);
         history.has_mark(1, mark(1, (1, 5), &[(2, 2)])).ends().assert_violation("n1:1:4 is known");
     }
 
     #[test]
     fn message_may_be_missing_while_the_receiver_still_requests_it() {
-        let mut history = sent(5, Order::Arrival);
-        deliver_all(&mut history, &[2, 3, 5]);
+        let mut history = delivered(&[2, 3, 5], Order::Arrival);
         history.has_mark(1, mark(1, (3, 5), &[(4, 4)])).ends().assert_passes();
     }
 
     #[test]
     fn messages_after_a_gap_must_be_held_back() {
-        let mut history = sent(4, Order::Origin);
-        deliver_all(&mut history, &[1]);
+        let mut history = delivered(&[1], Order::Origin);
         history.has_mark(1, mark(1, (1, 4), &[(2, 2)]));
         history.holds_back(1, 2).ends().assert_passes();
         history.holds_back(1, 1).ends().assert_violation("1 held back");

@@ -96,21 +96,24 @@ impl Check<CheckContext<'_>> for Integrity {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::{Fixture, message};
+    use bruit_core::{Broadcast, Command, Rejected};
+
+    use crate::checks::fixture::{FIRST, Fixture, message};
+    use crate::kernel::Memory;
 
     #[test]
     fn delivery_of_an_unsent_message_is_detected() {
-        Fixture::new(2, "CB1").delivers_message(1, message(1, 1, 1), b"x").assert_violation("never sent");
+        Fixture::new(2, "CB1").delivers_message(1, FIRST, b"x").assert_violation("never sent");
     }
 
     #[test]
     fn altered_payload_or_topic_is_detected() {
         let mut history = Fixture::new(2, "CB1");
-        history.broadcasts(0, 1, b"hello").delivers_message(1, message(1, 1, 1), b"hallo");
+        history.broadcasts(0, 1, b"hello").delivers_message(1, FIRST, b"hallo");
         history.assert_violation("5 bytes on topic ``");
 
         let mut history = Fixture::new(2, "CB1");
-        history.broadcasts(0, 1, b"hello").delivers_message_with(1, message(1, 1, 1), "news", b"hello", 1);
+        history.broadcasts(0, 1, b"hello").delivers_message_with(1, FIRST, "news", b"hello", 1);
         history.assert_violation("on topic `news`");
     }
 
@@ -132,22 +135,18 @@ mod tests {
 
     #[test]
     fn epoch_reuse_by_a_later_boot_is_detected() {
-        use crate::checks::fixture::{config, node};
         let mut history = Fixture::new(2, "CB1");
-        history.broadcasts(0, 1, b"a").crashes(0).restarts(0, node(1, 1, config()));
+        history.broadcasts(0, 1, b"a").crashes(0).restarts(0, 1);
         history.broadcasts(0, 1, b"b").assert_violation("n1:1:1 after n1:1:1");
     }
 
     #[test]
     fn epoch_may_decrease_only_after_a_disk_is_lost() {
-        use crate::checks::fixture::{config, node};
-        use crate::kernel::Memory;
-
         let boots = |memory, epochs: [u64; 2]| {
             let mut history = Fixture::new(2, "CB1");
             history.broadcasts_in(0, 5, 1, b"a");
             for epoch in epochs {
-                history.crashes(0).restarts_with(0, node(1, epoch, config()), memory);
+                history.crashes(0).restarts_with(0, epoch, memory);
                 history.broadcasts_in(0, epoch, 1, b"a");
             }
             history
@@ -160,9 +159,8 @@ mod tests {
 
     #[test]
     fn epoch_decrease_within_a_boot_is_detected() {
-        use crate::checks::fixture::{config, node};
         let mut history = Fixture::new(2, "CB1");
-        history.crashes(0).restarts(0, node(1, 5, config()));
+        history.crashes(0).restarts(0, 5);
         history
             .broadcasts_in(0, 5, 1, b"a")
             .broadcasts_in(0, 4, 1, b"b")
@@ -172,8 +170,11 @@ mod tests {
     #[test]
     fn delivery_of_a_rejected_broadcast_is_detected() {
         let mut history = Fixture::new(2, "CB1");
-        history.rejects(0, b"a").assert_passes();
-        history.delivers_and_rejects(0, message(1, 1, 1), b"a").assert_violation("refuses to send it");
+        let command = Command::Broadcast(Broadcast::new("", b"a"));
+        history.receives_command(0, &command).answers(0, Err(Rejected::NotJoined)).assert_passes();
+
+        history.receives_command(0, &command).delivers_message_with(0, FIRST, "", b"a", 0);
+        history.answers(0, Err(Rejected::NotJoined)).assert_violation("refuses to send it");
     }
 
     #[test]
@@ -181,38 +182,31 @@ mod tests {
         let mut history = Fixture::new(2, "CB1");
         history
             .broadcasts(0, 1, b"a")
-            .delivers_message_with(1, message(1, 1, 1), "", b"a", 0)
+            .delivers_message_with(1, FIRST, "", b"a", 0)
             .assert_violation("0 hops");
     }
 
     #[test]
     fn origin_may_receive_a_message_from_its_earlier_boot() {
-        use crate::checks::fixture::{config, node};
-        use core::time::Duration;
         let mut history = Fixture::new(2, "CB1");
-        history.broadcasts(0, 1, b"a").delivers_message(1, message(1, 1, 1), b"a").crashes(0);
-        history.after(Duration::from_secs(1)).restarts(0, node(1, 2, config()));
-        history.delivers_message(0, message(1, 1, 1), b"a").assert_passes();
-        history.delivers_message_with(0, message(1, 1, 1), "", b"a", 0).assert_violation("0 hops");
+        history.broadcasts(0, 1, b"a").delivers_message(1, FIRST, b"a").crashes(0);
+        history.after_secs(1).restarts(0, 2);
+        history.delivers_message(0, FIRST, b"a").assert_passes();
+        history.delivers_message_with(0, FIRST, "", b"a", 0).assert_violation("0 hops");
     }
 
     #[test]
     fn restart_in_the_same_instant_as_a_broadcast_starts_a_new_boot() {
-        use crate::checks::fixture::{config, node};
         let mut history = Fixture::new(2, "CB1");
-        history.broadcasts(0, 1, b"a").crashes(0).restarts(0, node(1, 2, config()));
-        history.delivers_message(0, message(1, 1, 1), b"a").assert_passes();
-        history.delivers_message_with(0, message(1, 1, 1), "", b"a", 0).assert_violation("0 hops");
+        history.broadcasts(0, 1, b"a").crashes(0).restarts(0, 2);
+        history.delivers_message(0, FIRST, b"a").assert_passes();
+        history.delivers_message_with(0, FIRST, "", b"a", 0).assert_violation("0 hops");
     }
 
     #[test]
     fn unaltered_deliveries_are_accepted() {
         let mut history = Fixture::new(3, "CB1");
-        history.broadcasts(0, 1, b"a").delivers_message(1, message(1, 1, 1), b"a").delivers_message(
-            2,
-            message(1, 1, 1),
-            b"a",
-        );
+        history.broadcasts(0, 1, b"a").delivers_message(1, FIRST, b"a").delivers_message(2, FIRST, b"a");
         history.broadcasts(0, 2, b"b").delivers_message(2, message(1, 1, 2), b"b").assert_passes();
     }
 }

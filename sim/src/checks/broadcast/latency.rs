@@ -84,12 +84,11 @@ impl Check<CheckContext<'_>> for Latency {
 mod tests {
     use core::time::Duration;
 
-    use crate::checks::fixture::{Fixture, message};
+    use crate::checks::fixture::{FIRST, Fixture};
 
     fn after_broadcast(elapsed: Duration) -> Fixture {
         let mut history = Fixture::new(3, "CB6");
-        let agreement = history.bounds().agreement;
-        history.all_members_up().after(agreement).broadcasts(0, 1, b"a").after(elapsed);
+        history.all_members_up().settles().broadcasts(0, 1, b"a").after(elapsed);
         history
     }
 
@@ -97,9 +96,9 @@ mod tests {
     fn late_delivery_is_detected() {
         let bound = Fixture::new(3, "CB6").bounds().broadcast.everywhere;
         after_broadcast(bound + Duration::from_secs(1))
-            .delivers_message(1, message(1, 1, 1), b"a")
+            .delivers_message(1, FIRST, b"a")
             .assert_violation("n1:1:1");
-        after_broadcast(bound).delivers_message(1, message(1, 1, 1), b"a").assert_passes();
+        after_broadcast(bound).delivers_message(1, FIRST, b"a").assert_passes();
     }
 
     #[test]
@@ -113,6 +112,6 @@ mod tests {
     fn delivery_may_be_late_after_a_fault() {
         let bound = Fixture::new(3, "CB6").bounds().broadcast.everywhere;
         let mut history = after_broadcast(bound * 2);
-        history.partitions(0, 1).heals().delivers_message(1, message(1, 1, 1), b"a").assert_passes();
+        history.partitions(0, 1).heals().delivers_message(1, FIRST, b"a").assert_passes();
     }
 }

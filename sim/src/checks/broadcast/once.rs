@@ -35,68 +35,55 @@ impl Check<CheckContext<'_>> for Once {
 mod tests {
     use core::time::Duration;
 
-    use bruit_core::{Config, broadcast::PersistSeen};
+    use bruit_core::broadcast::PersistSeen;
 
-    use crate::checks::fixture::{Fixture, config, message, node};
+    use crate::checks::fixture::{FIRST, Fixture, message};
     use crate::kernel::Memory;
 
-    fn persisting(persist_seen: PersistSeen) -> Config {
-        let mut config = config();
-        config.broadcast.persist_seen = persist_seen;
-        config
+    fn persisting(persist_seen: PersistSeen) -> Fixture {
+        Fixture::configured(2, "CB2", |config| config.broadcast.persist_seen = persist_seen)
     }
 
     #[test]
     fn duplicate_delivery_is_detected() {
         let mut history = Fixture::new(2, "CB2");
-        history.broadcasts(0, 1, b"a").delivers_message(1, message(1, 1, 1), b"a").assert_passes();
-        history
-            .delivers_message(1, message(1, 1, 1), b"a")
-            .assert_violation("n1:1:1 again, in the same boot since");
+        history.broadcasts(0, 1, b"a").delivers_message(1, FIRST, b"a").assert_passes();
+        history.delivers_message(1, FIRST, b"a").assert_violation("n1:1:1 again, in the same boot since");
     }
 
     #[test]
     fn restarted_member_may_redeliver_if_deliveries_are_not_persisted() {
         for memory in [Memory::Disk, Memory::Amnesia] {
             let mut history = Fixture::new(2, "CB2");
-            history.broadcasts(0, 1, b"a").delivers_message(1, message(1, 1, 1), b"a").crashes(1);
-            history
-                .restarts_with(1, node(2, 2, config()), memory)
-                .delivers_message(1, message(1, 1, 1), b"a")
-                .assert_passes();
+            history.broadcasts(0, 1, b"a").delivers_message(1, FIRST, b"a").crashes(1);
+            history.restarts_with(1, 2, memory).delivers_message(1, FIRST, b"a").assert_passes();
         }
     }
 
     #[test]
     fn restarted_member_must_not_redeliver_if_deliveries_are_persisted() {
-        let config = persisting(PersistSeen::BeforeDelivery);
-        let mut history = Fixture::configured(2, "CB2", config.clone());
-        history.broadcasts(0, 1, b"a").delivers_message(1, message(1, 1, 1), b"a").crashes(1);
-        history.restarts_with(1, node(2, 2, config), Memory::Disk).delivers_message(
-            1,
-            message(1, 1, 1),
-            b"a",
-        );
+        let mut history = persisting(PersistSeen::BeforeDelivery);
+        history.broadcasts(0, 1, b"a").delivers_message(1, FIRST, b"a").crashes(1);
+        history.restarts_with(1, 2, Memory::Disk).delivers_message(1, FIRST, b"a");
         history.assert_violation("should remember");
     }
 
     #[test]
     fn restarted_member_may_forget_deliveries_that_never_reached_the_disk() {
-        let config = persisting(PersistSeen::Every(Duration::from_secs(1)));
         let history = || {
-            let mut history = Fixture::configured(2, "CB2", config.clone());
-            history.broadcasts(0, 1, b"a").broadcasts(0, 2, b"b").delivers_message(1, message(1, 1, 1), b"a");
+            let mut history = persisting(PersistSeen::Every(Duration::from_secs(1)));
+            history.broadcasts(0, 1, b"a").broadcasts(0, 2, b"b").delivers_message(1, FIRST, b"a");
             history
                 .stores(1, 1)
                 .delivers_message(1, message(1, 1, 2), b"b")
                 .stores(1, 2)
                 .is_durable(1, 1)
                 .crashes(1);
-            history.restarts_with(1, node(2, 2, config.clone()), Memory::Disk);
+            history.restarts_with(1, 2, Memory::Disk);
             history
         };
 
         history().delivers_message(1, message(1, 1, 2), b"b").assert_passes();
-        history().delivers_message(1, message(1, 1, 1), b"a").assert_violation("n1:1:1 again");
+        history().delivers_message(1, FIRST, b"a").assert_violation("n1:1:1 again");
     }
 }

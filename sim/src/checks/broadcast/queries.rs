@@ -248,80 +248,73 @@ impl Check<CheckContext<'_>> for Queries {
 
 #[cfg(test)]
 mod tests {
+    use core::time::Duration;
     use std::borrow::Cow;
 
     use bruit_core::{Answer, Command, MessageId, NodeId, Notice, Query, Reply};
 
     use super::reply;
-    use crate::base::Index;
-    use crate::checks::fixture::{Fixture, config, message, node};
-    use crate::kernel::Happening;
-
-    const ID: MessageId = message(1, 1, 1);
+    use crate::checks::fixture::{FIRST, Fixture, message};
 
     fn open_query() -> Fixture {
         let mut history = Fixture::new(3, "CB12");
         history.receives_command(0, &Command::Query(Query::new("load", "")));
-        history.observes(&Happening::Answered { node: Index(0), answer: &Ok(Answer::Querying(ID)) });
+        history.answers(0, Ok(Answer::Querying(FIRST)));
         history
     }
 
-    fn responds(history: &mut Fixture, to: usize, from: u64, reply: &Reply) {
-        history.notices(to, &Notice::Response { query: ID, from: NodeId(from), reply: reply.clone() });
+    fn response(from: u64, reply: Reply) -> Notice<'static> {
+        Notice::Response { query: FIRST, from: NodeId(from), reply }
     }
 
-    fn ends(history: &mut Fixture, silent: &[u64]) {
-        let silent = silent.iter().copied().map(NodeId).collect();
-        history.notices(0, &Notice::QueryEnded { query: ID, silent, unable: Vec::new() });
+    fn valid_response() -> Notice<'static> {
+        response(2, reply(NodeId(2), FIRST))
+    }
+
+    fn ended(silent: &[u64]) -> Notice<'static> {
+        Notice::QueryEnded {
+            query: FIRST,
+            silent: silent.iter().copied().map(NodeId).collect(),
+            unable: Vec::new(),
+        }
+    }
+
+    fn received(id: MessageId) -> Notice<'static> {
+        Notice::Query { id, name: "load".into(), payload: Cow::Borrowed(&[]), within: Duration::from_secs(1) }
     }
 
     #[test]
     fn duplicate_misrouted_or_altered_response_is_detected() {
         let mut history = open_query();
-        let valid_reply = reply(NodeId(2), ID);
-        responds(&mut history, 0, 2, &valid_reply);
-        history.assert_passes();
-        responds(&mut history, 0, 2, &valid_reply);
-        history.assert_violation("for the second time");
+        history.notices(0, &valid_response()).assert_passes();
+        history.notices(0, &valid_response()).assert_violation("for the second time");
 
-        let mut history = open_query();
-        responds(&mut history, 1, 2, &valid_reply);
-        history.assert_violation("which it never sent");
-
-        let mut history = open_query();
-        responds(&mut history, 0, 3, &valid_reply);
-        history.assert_violation("belongs to a different member");
-
-        let mut history = open_query();
-        responds(&mut history, 0, 2, &Reply::Failed("no disk".to_owned()));
-        history.assert_violation("belongs to a different member");
+        open_query().notices(1, &valid_response()).assert_violation("which it never sent");
+        for altered in
+            [response(3, reply(NodeId(2), FIRST)), response(2, Reply::Failed("no disk".to_owned()))]
+        {
+            open_query().notices(0, &altered).assert_violation("belongs to a different member");
+        }
     }
 
     #[test]
     fn response_after_completion_is_detected() {
         let mut history = open_query();
-        ends(&mut history, &[2, 3]);
-        history.assert_passes();
-        responds(&mut history, 0, 2, &reply(NodeId(2), ID));
-        history.assert_violation("which has completed");
+        history.notices(0, &ended(&[2, 3])).assert_passes();
+        history.notices(0, &valid_response()).assert_violation("which has completed");
     }
 
     #[test]
     fn query_notices_that_contradict_earlier_notices_are_detected() {
         let mut history = open_query();
-        responds(&mut history, 0, 2, &reply(NodeId(2), ID));
-        ends(&mut history, &[2]);
-        history.assert_violation("is reported as silent");
+        history
+            .notices(0, &valid_response())
+            .notices(0, &ended(&[2]))
+            .assert_violation("is reported as silent");
 
         let mut history = open_query();
-        let query_notice = || Notice::Query {
-            id: ID,
-            name: "load".into(),
-            payload: Cow::Borrowed(&[]),
-            within: core::time::Duration::from_secs(1),
-        };
-        history.notices(1, &query_notice()).assert_passes();
-        history.notices(1, &query_notice()).assert_violation("received query n1:1:1 for the second time");
+        history.notices(1, &received(FIRST)).assert_passes();
+        history.notices(1, &received(FIRST)).assert_violation("received query n1:1:1 for the second time");
     }
 
     #[test]
@@ -329,23 +322,14 @@ mod tests {
         let id = message(1, 1, 1 << 63);
         let open_query = || {
             let mut history = Fixture::new(3, "CB12");
-            history.receives_command(
-                0,
-                &Command::QueryTo { members: vec![NodeId(2)], query: Query::new("load", "") },
-            );
-            history.observes(&Happening::Answered { node: Index(0), answer: &Ok(Answer::Querying(id)) });
+            let command = Command::QueryTo { members: vec![NodeId(2)], query: Query::new("load", "") };
+            history.receives_command(0, &command).answers(0, Ok(Answer::Querying(id)));
             history
         };
-        let within = core::time::Duration::from_secs(1);
-        let query_notice = Notice::Query { id, name: "load".into(), payload: Cow::Borrowed(&[]), within };
 
-        open_query().notices(2, &query_notice).assert_violation("does not name it");
+        open_query().notices(2, &received(id)).assert_violation("does not name it");
         let mut history = open_query();
-        history.notices(1, &query_notice).assert_passes();
-        history
-            .crashes(1)
-            .restarts(1, node(2, 2, config()))
-            .notices(1, &query_notice)
-            .assert_violation("for the second time");
+        history.notices(1, &received(id)).assert_passes();
+        history.crashes(1).restarts(1, 2).notices(1, &received(id)).assert_violation("for the second time");
     }
 }

@@ -51,17 +51,13 @@ impl Check<CheckContext<'_>> for Quiet {
 mod tests {
     use core::time::Duration;
 
-    use bruit_core::NodeId;
     use bruit_core::wire::{Content, ForwardTask, Fragment, Publish};
 
-    use crate::checks::fixture::{Fixture, config, message};
-    use crate::network::forge;
+    use crate::checks::fixture::{FIRST, Fixture, datagram, message};
 
     fn fragment() -> Vec<u8> {
         let content = Content::Piece(Fragment { index: 0, count: 1, bytes: b"a" });
-        let fragment =
-            Publish { id: message(1, 1, 1), hops: 1, errand: ForwardTask::Collect, content }.into();
-        forge::datagram(&forge::header(&config().cluster, NodeId(1), NodeId(2)), &[fragment])
+        datagram(1, 2, Publish { id: FIRST, hops: 1, errand: ForwardTask::Collect, content })
     }
 
     #[test]
@@ -69,7 +65,7 @@ mod tests {
         let mut history = Fixture::new(2, "CB10");
         let bound = history.bounds().broadcast.quiet;
         history.all_members_up().broadcasts(0, 1, b"a").after(bound).sends(0, &fragment()).assert_passes();
-        history.after(Duration::from_secs(1)).sends(0, &fragment()).assert_violation("sent publish");
+        history.after_secs(1).sends(0, &fragment()).assert_violation("sent publish");
     }
 
     #[test]

@@ -153,7 +153,7 @@ mod tests {
 
     use crate::Memory;
     use crate::base::Index;
-    use crate::checks::fixture::{Fixture, message};
+    use crate::checks::fixture::{FIRST, Fixture};
     use crate::kernel::Happening;
 
     /// Returns a history in which member 1 of three broadcasts with a report timeout of ten seconds, and
@@ -161,15 +161,15 @@ mod tests {
     fn reported() -> Fixture {
         let mut history = Fixture::new(3, "CB11");
         let command = Command::Broadcast(Broadcast::new("", b"a").report(Duration::from_secs(10)));
-        let answer = Ok(Answer::Sent(message(1, 1, 1)));
-        history.all_members_up().after(Duration::from_secs(1)).receives_command(0, &command);
-        history.observes(&Happening::Answered { node: Index::new(0), answer: &answer });
-        history.delivers_message(0, message(1, 1, 1), b"a").delivers_message(1, message(1, 1, 1), b"a");
+
+        history.all_members_up().after_secs(1).receives_command(0, &command);
+        history.answers(0, Ok(Answer::Sent(FIRST)));
+        history.delivers_message(0, FIRST, b"a").delivers_message(1, FIRST, b"a");
         history
     }
 
     fn reports(history: &mut Fixture, reached: Reached) -> &mut Fixture {
-        history.notices(0, &Notice::Report { id: message(1, 1, 1), reached })
+        history.notices(0, &Notice::Report { id: FIRST, reached })
     }
 
     #[test]
@@ -177,7 +177,7 @@ mod tests {
         let all = |without: &[u64]| Reached::All { without: without.iter().copied().map(NodeId).collect() };
         reports(&mut reported(), all(&[])).assert_violation("[NodeId(3)] of 3 have not received it");
         reports(&mut reported(), all(&[3])).assert_passes();
-        reports(reported().delivers_message(2, message(1, 1, 1), b"a"), all(&[])).assert_passes();
+        reports(reported().delivers_message(2, FIRST, b"a"), all(&[])).assert_passes();
 
         // Member 3 may have had the message before it was restored from its snapshot.
         let mut history = reported();

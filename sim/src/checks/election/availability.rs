@@ -242,7 +242,7 @@ impl Check<CheckContext<'_>> for Availability {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixture::{leader, lease_config};
+    use super::super::fixture::leader;
     use super::*;
     use crate::checks::fixture::Fixture;
 
@@ -253,7 +253,7 @@ mod tests {
     /// ticked, so its lease expires.
     fn cluster(write: Duration) -> Fixture {
         let (node, at) = leader(1, SECOND * 60);
-        let mut history = Fixture::configured(2, "CE10", lease_config());
+        let mut history = Fixture::with_leases(2, "CE10");
         history.observes(&Happening::DiskDelayed { node: Index(0), delay: write });
         history.after(at).sets_node(0, node).without_timers();
         history

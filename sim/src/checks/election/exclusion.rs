@@ -103,25 +103,23 @@ mod tests {
     use bruit_core::quorum::Roster;
     use bruit_core::{Answer, Rejected};
 
-    use super::super::fixture::{leader, lease_config};
+    use super::super::fixture::leader;
     use super::*;
     use crate::checks::fixture::Fixture;
 
-    #[test]
-    fn overlapping_leases_are_detected() {
+    /// Returns a history in which a second process has a lease this many seconds after the first.
+    fn second_leader_after(seconds: u64) -> Fixture {
         let (one, at) = leader(1, Duration::ZERO);
-        let (other, _) = leader(2, Duration::ZERO);
-        let mut history = Fixture::configured(2, "CE1", lease_config());
+        let mut history = Fixture::with_leases(2, "CE1");
         history.after(at).sets_node(0, one).assert_passes();
-        history.sets_node(1, other).assert_violation("leads with token");
+        history.after_secs(seconds).sets_node(1, leader(2, Duration::ZERO).0);
+        history
     }
 
     #[test]
-    fn expired_lease_does_not_count_as_an_overlap() {
-        let (one, at) = leader(1, Duration::ZERO);
-        let (other, _) = leader(2, Duration::ZERO);
-        let mut history = Fixture::configured(2, "CE1", lease_config());
-        history.after(at).sets_node(0, one).after(Duration::from_secs(6)).sets_node(1, other).assert_passes();
+    fn only_overlapping_leases_are_detected() {
+        second_leader_after(0).assert_violation("leads with token");
+        second_leader_after(6).assert_passes();
     }
 
     #[test]
@@ -129,9 +127,9 @@ mod tests {
         let overlap = |answer| {
             let (one, at) = leader(1, Duration::ZERO);
             let (other, _) = leader(2, Duration::ZERO);
-            let mut history = Fixture::configured(2, "CE1", lease_config());
+            let mut history = Fixture::with_leases(2, "CE1");
             history.receives_command(0, &Command::ChangeRoster(RosterChange::Force(Roster::default())));
-            history.observes(&Happening::Answered { node: Index(0), answer: &answer });
+            history.answers(0, answer);
             history.after(at).sets_node(0, one.without_lives()).sets_node(1, other.without_lives());
             history
         };

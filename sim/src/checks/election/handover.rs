@@ -103,7 +103,7 @@ impl Check<CheckContext<'_>> for Handover {
 mod tests {
     use bruit_core::Event;
 
-    use super::super::fixture::{leader, leader_from, lease_config};
+    use super::super::fixture::{leader, leader_from};
     use super::*;
     use crate::checks::fixture::Fixture;
 
@@ -115,7 +115,7 @@ mod tests {
         let request = Command::Lock("x".to_owned());
         successor.handle(Event::Command(request.clone()), Time::ZERO + now);
 
-        let mut history = Fixture::configured(1, "CE9", lease_config());
+        let mut history = Fixture::with_leases(1, "CE9");
         history
             .after(at)
             .sets_node(0, former)

@@ -204,7 +204,7 @@ impl Check<CheckContext<'_>> for Leaders {
 mod tests {
     use core::time::Duration;
 
-    use super::super::fixture::{leader, lease_config};
+    use super::super::fixture::leader;
     use crate::checks::fixture::Fixture;
     use bruit_core::Notice;
     use bruit_core::election::Leadership;
@@ -212,11 +212,11 @@ mod tests {
     #[test]
     fn lack_of_a_leader_that_all_members_follow_is_detected() {
         let (node, at) = leader(1, Duration::from_secs(20));
-        let mut history = Fixture::configured(1, "CE3", lease_config());
+        let mut history = Fixture::with_leases(1, "CE3");
         history.after(at).sets_node(0, node.clone()).ends().assert_passes();
-        history.after(Duration::from_secs(9)).ends().assert_violation("no leader");
+        history.after_secs(9).ends().assert_violation("no leader");
 
-        let mut history = Fixture::configured(2, "CE3", lease_config());
+        let mut history = Fixture::with_leases(2, "CE3");
         history.after(at).sets_node(0, node).ends().assert_violation("this member reports");
     }
 
@@ -224,7 +224,7 @@ mod tests {
     fn leadership_notice_that_contradicts_the_lease_is_detected() {
         let (node, at) = leader(1, Duration::ZERO);
         let leadership = node.election().leadership();
-        let mut history = Fixture::configured(1, "CE3", lease_config());
+        let mut history = Fixture::with_leases(1, "CE3");
         history
             .after(at)
             .notices(0, &Notice::Leadership(leadership))
@@ -239,11 +239,11 @@ mod tests {
     #[test]
     fn duplicate_or_late_leadership_notice_is_detected() {
         let vacant = Notice::Leadership(Leadership::Vacant);
-        let mut history = Fixture::configured(2, "CE3", lease_config());
+        let mut history = Fixture::with_leases(2, "CE3");
         history.notices(0, &vacant).assert_passes();
         history.notices(0, &vacant).assert_violation("duplicate notice");
 
-        let mut history = Fixture::configured(2, "CE3", lease_config());
+        let mut history = Fixture::with_leases(2, "CE3");
         let bound = history.bounds().agreement;
         history.after(bound + Duration::from_secs(20)).notices(0, &vacant).assert_violation("long after");
     }

@@ -140,7 +140,7 @@ impl Check<CheckContext<'_>> for LockProgress {
 mod tests {
     use core::time::Duration;
 
-    use super::super::fixture::{leader, lease_config};
+    use super::super::fixture::leader;
     use super::*;
     use crate::checks::fixture::Fixture;
 
@@ -148,7 +148,7 @@ mod tests {
     fn lock_or_lease_loss_without_a_fault_is_detected() {
         let history = |seconds, notice: Notice<'_>| {
             let (node, at) = leader(1, Duration::from_secs(seconds));
-            let mut history = Fixture::configured(1, "CE8", lease_config());
+            let mut history = Fixture::with_leases(1, "CE8");
             history
                 .after(at)
                 .sets_node(0, node)

@@ -139,7 +139,7 @@ mod tests {
     fn grant_before_the_former_holder_could_stop_is_detected() {
         let notice = |state| Notice::Lock { name: "x".into(), state };
         let history = |between: fn(&mut Fixture) -> &mut Fixture| {
-            let mut history = Fixture::configured(2, "CE7", lease_config());
+            let mut history = Fixture::with_leases(2, "CE7");
             history
                 .notices(0, &notice(LockState::Held { token: 7 }))
                 .notices(0, &notice(LockState::Lost { token: 7 }));
@@ -147,8 +147,7 @@ mod tests {
             history
         };
 
-        history(|history| history.after(Duration::from_secs(1)))
-            .assert_violation("before n1 has had its time to stop");
+        history(|history| history.after_secs(1)).assert_violation("before n1 has had its time to stop");
         history(|history| history.after(lease_config().election.lease)).assert_passes();
         history(|history| history.receives_command(0, &Command::Unlock("x".into()))).assert_passes();
     }

@@ -75,7 +75,7 @@ impl Check<CheckContext<'_>> for Tokens {
 #[cfg(test)]
 mod tests {
     use super::super::fixture::{leader, lease_config};
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::fixture::Fixture;
     use bruit_core::Notice;
     use bruit_core::election::Leadership;
 
@@ -85,16 +85,16 @@ mod tests {
 
     #[test]
     fn repeated_leader_token_is_detected() {
-        let mut history = Fixture::configured(2, "CE2", lease_config());
+        let mut history = Fixture::with_leases(2, "CE2");
         history.notices(0, &leads(7)).notices(1, &leads(8)).assert_passes();
         history.notices(0, &leads(8)).assert_violation("an earlier one was 8");
     }
 
     #[test]
     fn only_a_token_from_before_the_loss_of_a_disk_may_be_forgotten() {
-        let mut history = Fixture::configured(2, "CE2", lease_config());
+        let mut history = Fixture::with_leases(2, "CE2");
         history.sets_node(1, leader(2, core::time::Duration::ZERO).0);
-        history.notices(0, &leads(7)).crashes(1).restarts(1, node(2, 2, config()));
+        history.notices(0, &leads(7)).crashes(1).restarts(1, 2);
         history.notices(1, &leads(6)).assert_passes();
 
         history.after(lease_config().election.grant() * 5).notices(0, &leads(9));

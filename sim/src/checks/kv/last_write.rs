@@ -191,66 +191,52 @@ mod tests {
 
     use bruit_core::{Command, Event, Expect, Notice, Time, Write};
 
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::fixture::{Fixture, config, kv_put, node};
 
-    fn put(key: &str) -> Event<'static> {
-        Event::Command(Command::Kv(vec![Write::put(key, "v")]))
+    const CHANGED: &Notice<'_> = &Notice::KvChanged;
+
+    /// Returns a history in which the only process has written and exposed the key `k`.
+    fn written() -> Fixture {
+        let mut history = Fixture::new(1, "CK5");
+        history.notices(0, CHANGED).writes_kv(0, &kv_put("k"));
+        history.executes(0, kv_put("k")).notices(0, CHANGED).assert_passes();
+        history
     }
 
     #[test]
     fn regression_to_an_older_value_is_detected() {
-        let mut history = Fixture::new(1, "CK5");
-        let mut node_state = node(1, 1, config());
-        history.sets_node(0, node_state.clone()).notices(0, &Notice::KvChanged);
-        node_state.handle(put("k"), Time::ZERO);
-        history.writes_kv(0, &Command::Kv(vec![Write::put("k", "v")]));
-        let before = node_state.clone();
-        node_state.handle(put("k"), Time::ZERO);
-        history.sets_node(0, node_state).notices(0, &Notice::KvChanged).assert_passes();
-        history.sets_node(0, before).notices(0, &Notice::KvChanged).assert_violation("k went back to");
+        let mut older = node(1, 1, config());
+        older.handle(Event::Command(kv_put("k")), Time::ZERO);
+
+        let mut history = written();
+        history.executes(0, kv_put("k")).notices(0, CHANGED).assert_passes();
+        history.sets_node(0, older).notices(0, CHANGED).assert_violation("k went back to");
     }
 
     #[test]
     fn value_that_no_member_wrote_is_detected() {
-        let mut history = Fixture::new(1, "CK5");
-        let mut node_state = node(1, 1, config());
-        history.sets_node(0, node_state.clone()).notices(0, &Notice::KvChanged);
-        node_state.handle(put("k"), Time::ZERO);
-        history
-            .sets_node(0, node_state)
-            .notices(0, &Notice::KvChanged)
-            .assert_violation("k has a value that was never written");
+        written()
+            .executes(0, kv_put("l"))
+            .notices(0, CHANGED)
+            .assert_violation("l has a value that was never written");
     }
 
     #[test]
     fn lost_value_is_detected() {
-        let mut history = Fixture::new(1, "CK5");
-        let mut node_state = node(1, 1, config());
-        let before = node_state.clone();
-        history.sets_node(0, before.clone()).notices(0, &Notice::KvChanged);
-        node_state.handle(put("k"), Time::ZERO);
-        history.writes_kv(0, &Command::Kv(vec![Write::put("k", "v")]));
-        history.sets_node(0, node_state).notices(0, &Notice::KvChanged).assert_passes();
-        history.sets_node(0, before).ends().assert_violation("lost k, which it had at");
+        written().sets_node(0, node(1, 1, config())).ends().assert_violation("lost k, which it had at");
     }
 
     #[test]
     fn conditional_write_accepted_before_any_peer_is_known_is_detected() {
         let mut history = Fixture::new(1, "CK5");
-        let node_state = node(1, 1, config());
-        history
-            .sets_node(0, node_state)
-            .receives_command(0, &Command::ExpectMembers { within: Duration::MAX });
-        history.writes_kv(0, &Command::Kv(vec![Write::put("k", "v")])).assert_passes();
+        history.receives_command(0, &Command::ExpectMembers { within: Duration::MAX });
+        history.writes_kv(0, &kv_put("k")).assert_passes();
         let write = Write::put("k", "v").expect(Expect::Nothing);
         history.writes_kv(0, &Command::Kv(vec![write])).assert_violation("before contacting any member");
     }
 
     #[test]
     fn write_without_effect_is_detected() {
-        let mut history = Fixture::new(1, "CK5");
-        let node_state = node(1, 1, config());
-        let write = Command::Kv(vec![Write::put("k", "v")]);
-        history.sets_node(0, node_state).writes_kv(0, &write).ends().assert_violation("wrote k at 7");
+        Fixture::new(1, "CK5").writes_kv(0, &kv_put("k")).ends().assert_violation("wrote k at 7");
     }
 }

@@ -130,20 +130,17 @@ impl Check<CheckContext<'_>> for WriteProgress {
 
 #[cfg(test)]
 mod tests {
-    use core::time::Duration;
 
-    use bruit_core::{Command, Write};
-
-    use crate::checks::fixture::Fixture;
+    use crate::checks::fixture::{Fixture, kv_put};
 
     #[test]
     fn unreplicated_write_is_detected() {
         let history = |fault: fn(&mut Fixture) -> &mut Fixture| {
             let mut history = Fixture::new(2, "CK8");
-            history.all_members_up().after(Duration::from_secs(10));
-            history.writes_kv(0, &Command::Kv(vec![Write::put("k", "v")]));
-            fault(&mut history).after(Duration::from_secs(1)).handles(0).assert_passes();
-            history.after(Duration::from_secs(20)).handles(0);
+            history.all_members_up().after_secs(10);
+            history.writes_kv(0, &kv_put("k"));
+            fault(&mut history).after_secs(1).handles(0).assert_passes();
+            history.after_secs(20).handles(0);
             history
         };
 

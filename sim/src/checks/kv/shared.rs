@@ -60,19 +60,12 @@ impl Check<CheckContext<'_>> for Shared {
 
 #[cfg(test)]
 mod tests {
-    use bruit_core::{Command, Event, Time, Write};
-
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::fixture::{Fixture, kv_put};
 
     #[test]
     fn key_missing_from_one_replica_is_detected() {
         let mut history = Fixture::new(2, "CK4");
-        let bound = history.bounds().agreement;
-        let mut node_state = node(2, 1, config());
-        history.all_members_up().sets_node(0, node(1, 1, config())).sets_node(1, node_state.clone());
-        history.after(bound).ends().assert_passes();
-
-        node_state.handle(Event::Command(Command::Kv(vec![Write::put("k", "v")])), Time::ZERO);
-        history.sets_node(1, node_state).ends().assert_violation("differs between this member and");
+        history.all_members_up().settles().ends().assert_passes();
+        history.executes(1, kv_put("k")).ends().assert_violation("differs between this member and");
     }
 }

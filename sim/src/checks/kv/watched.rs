@@ -69,26 +69,16 @@ impl Check<CheckContext<'_>> for KvWatched {
 
 #[cfg(test)]
 mod tests {
-    use bruit_core::{Command, Event, Notice, Time, Write};
+    use bruit_core::Notice;
 
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::fixture::{Fixture, kv_put};
 
     #[test]
     fn kv_change_without_a_notice_is_detected() {
-        let write = |key: &str| Event::Command(Command::Kv(vec![Write::put(key, "v")]));
-        for is_notified in [true, false] {
-            let mut history = Fixture::new(1, "CK6");
-            let mut node_state = node(1, 1, config());
-            node_state.handle(write("k"), Time::ZERO);
-            history.sets_node(0, node_state.clone()).notices(0, &Notice::KvChanged);
-            node_state.handle(write("l"), Time::ZERO);
-            history.sets_node(0, node_state);
-
-            if is_notified {
-                history.notices(0, &Notice::KvChanged).ends().assert_passes();
-            } else {
-                history.ends().assert_violation("no change notice for l");
-            }
+        let mut history = Fixture::new(1, "CK6");
+        for key in ["k", "l"] {
+            history.executes(0, kv_put(key)).notices(0, &Notice::KvChanged).ends().assert_passes();
         }
+        history.executes(0, kv_put("m")).ends().assert_violation("no change notice for m");
     }
 }

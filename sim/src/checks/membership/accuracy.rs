@@ -87,25 +87,21 @@ impl Check<CheckContext<'_>> for Accuracy {
 #[cfg(test)]
 mod tests {
     use crate::checks::fixture::Fixture;
-    use bruit_core::{Config, Hearsay, MemberChange, Notice};
+    use bruit_core::MemberChange::{Down, Suspected, Up};
+    use bruit_core::{Hearsay, Notice};
     use core::time::Duration;
 
     #[test]
     fn healthy_member_marked_down_is_detected() {
         let mut history = Fixture::new(3, "CM2");
-        history.reports_member(0, MemberChange::Down, 2, 0).assert_violation("n2 is marked down");
+        history.reports(0, Down, 2).assert_violation("n2 is marked down");
     }
 
     #[test]
     fn member_marked_down_by_its_own_side_of_a_partition_is_detected() {
         let mut history = Fixture::new(3, "CM2");
-        history
-            .partitions(0, 2)
-            .partitions(1, 2)
-            .reports_member(0, MemberChange::Down, 3, 0)
-            .heals()
-            .assert_passes();
-        history.reports_member(0, MemberChange::Down, 2, 0).assert_violation("n2 is marked down");
+        history.partitions(0, 2).partitions(1, 2).reports(0, Down, 3).heals().assert_passes();
+        history.reports(0, Down, 2).assert_violation("n2 is marked down");
     }
 
     #[test]
@@ -113,12 +109,12 @@ mod tests {
         let down = |suspected: bool, late: bool| {
             let mut history = Fixture::new(3, "CM2");
             let doubt = history.bounds().doubt;
-            history.after(Duration::from_secs(1)).pauses(1);
+            history.after_secs(1).pauses(1);
             if suspected {
-                history.reports_member(0, MemberChange::Suspected, 2, 0);
+                history.reports(0, Suspected, 2);
             }
-            history.after(Duration::from_secs(1)).resumes(1);
-            history.after(if late { doubt } else { doubt / 2 }).reports_member(0, MemberChange::Down, 2, 0);
+            history.after_secs(1).resumes(1);
+            history.after(if late { doubt } else { doubt / 2 }).reports(0, Down, 2);
             history
         };
 
@@ -131,12 +127,10 @@ mod tests {
     #[test]
     fn paused_bystander_excuses_a_false_failure_only_if_gossip_is_trusted() {
         let down = |hearsay, late: bool| {
-            let mut config = Config::lan("fixture");
-            config.membership.hearsay = hearsay;
-            let mut history = Fixture::configured(3, "CM2", config);
+            let mut history = Fixture::configured(3, "CM2", |config| config.membership.hearsay = hearsay);
             let doubt = history.bounds().doubt;
-            history.after(Duration::from_secs(1)).pauses(2).after(Duration::from_secs(1)).resumes(2);
-            history.after(if late { doubt } else { doubt / 2 }).reports_member(0, MemberChange::Down, 2, 0);
+            history.after_secs(1).pauses(2).after_secs(1).resumes(2);
+            history.after(if late { doubt } else { doubt / 2 }).reports(0, Down, 2);
             history
         };
 
@@ -148,43 +142,27 @@ mod tests {
     #[test]
     fn healthy_member_marked_down_under_moderate_packet_loss_is_detected() {
         let mut history = Fixture::new(3, "CM2");
-        history.loses_datagrams(100_001).reports_member(0, MemberChange::Down, 2, 0).assert_passes();
+        history.loses_datagrams(100_001).reports(0, Down, 2).assert_passes();
         let mut history = Fixture::new(3, "CM2");
-        history
-            .loses_datagrams(100_000)
-            .reports_member(0, MemberChange::Down, 2, 0)
-            .assert_violation("n2 is marked down");
+        history.loses_datagrams(100_000).reports(0, Down, 2).assert_violation("n2 is marked down");
     }
 
     #[test]
     fn healthy_member_marked_down_after_an_id_conflict_is_detected() {
         let mut history = Fixture::new(3, "CM2");
         let doubt = history.bounds().doubt;
-        history.cloned(1).reports_member(0, MemberChange::Down, 2, 0).assert_passes();
-        history.notices(3, &Notice::IdentityConflict { other: 2, stopped: true }).reports_member(
-            0,
-            MemberChange::Up,
-            2,
-            1,
-        );
-        history
-            .after(doubt)
-            .reports_member(0, MemberChange::Down, 2, 1)
-            .assert_violation("n2 is marked down");
+        history.cloned(1).reports(0, Down, 2).assert_passes();
+        history.notices(3, &Notice::IdentityConflict { other: 2, stopped: true }).reports_at(0, Up, 2, 1);
+        history.after(doubt).reports_at(0, Down, 2, 1).assert_violation("n2 is marked down");
     }
 
     #[test]
     fn member_may_be_marked_down_after_a_crash_or_partition_or_leave() {
         let mut history = Fixture::new(4, "CM2");
-        history.after(Duration::from_secs(1)).crashes(3).reports_member(0, MemberChange::Down, 4, 0);
-        history.partitions(0, 2).reports_member(0, MemberChange::Down, 3, 0).heals().reports_member(
-            0,
-            MemberChange::Down,
-            3,
-            1,
-        );
-        history.after(history.bounds().doubt / 2).reports_member(0, MemberChange::Down, 3, 1);
+        history.after_secs(1).crashes(3).reports(0, Down, 4);
+        history.partitions(0, 2).reports(0, Down, 3).heals().reports_at(0, Down, 3, 1);
+        history.after(history.bounds().doubt / 2).reports_at(0, Down, 3, 1);
         let leave = bruit_core::Command::Leave { within: Duration::ZERO };
-        history.receives_command(1, &leave).reports_member(0, MemberChange::Down, 2, 0).assert_passes();
+        history.receives_command(1, &leave).reports(0, Down, 2).assert_passes();
     }
 }

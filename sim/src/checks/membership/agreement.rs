@@ -69,16 +69,15 @@ impl Check<CheckContext<'_>> for Agreement {
 #[cfg(test)]
 mod tests {
     use crate::checks::fixture::Fixture;
-    use bruit_core::MemberChange;
+    use bruit_core::MemberChange::Down;
 
     #[test]
     fn member_missing_from_a_view_is_detected() {
         let mut history = Fixture::new(3, "CM7");
-        let bound = history.bounds().agreement;
         history
             .all_members_up()
-            .reports_member(2, MemberChange::Down, 1, 0)
-            .after(bound)
+            .reports(2, Down, 1)
+            .settles()
             .ends()
             .assert_violation("is missing the reachable members [NodeId(1)]");
     }
@@ -86,11 +85,10 @@ mod tests {
     #[test]
     fn crashed_member_still_considered_alive_is_detected() {
         let mut history = Fixture::new(3, "CM7");
-        let bound = history.bounds().agreement;
         history
             .all_members_up()
             .crashes(2)
-            .after(bound)
+            .settles()
             .ends()
             .assert_violation("wrongly considers [NodeId(3)] alive");
     }
@@ -98,24 +96,17 @@ mod tests {
     #[test]
     fn unequal_root_hashes_are_detected() {
         let mut history = Fixture::new(3, "CM7");
-        let bound = history.bounds().agreement;
-        history
-            .all_members_up()
-            .has_root_hash(1, 9)
-            .after(bound)
-            .ends()
-            .assert_violation("root hashes differ");
+        history.all_members_up().has_root_hash(1, 9).settles().ends().assert_violation("root hashes differ");
     }
 
     #[test]
     fn views_may_differ_until_they_have_had_a_chance_to_converge() {
         let mut history = Fixture::new(3, "CM7");
-        let bound = history.bounds().agreement;
         history.all_members_up().partitions(0, 2).partitions(1, 2);
         for (observer, id) in [(0, 3), (1, 3), (2, 1), (2, 2)] {
-            history.reports_member(observer, MemberChange::Down, id, 0);
+            history.reports(observer, Down, id);
         }
-        history.has_root_hash(2, 7).after(bound).ends().assert_passes();
+        history.has_root_hash(2, 7).settles().ends().assert_passes();
         history.heals().ends().assert_passes();
     }
 }

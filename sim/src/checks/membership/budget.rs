@@ -222,18 +222,8 @@ impl Check<CheckContext<'_>> for Budget {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::{Fixture, incarnation};
-    use crate::network::forge;
-    use bruit_core::NodeId;
-    use bruit_core::wire::{Alive, Record};
+    use crate::checks::fixture::{Fixture, contact};
     use core::time::Duration;
-
-    /// Returns the datagram with which member 1 contacts a Down member.
-    fn contact() -> Vec<u8> {
-        let record = forge::record(1, incarnation(1, 0)).encode();
-        let header = forge::header("fixture", NodeId(1), NodeId(2));
-        forge::datagram(&header, &[Alive(Record::read(&record).expect("the record was just encoded")).into()])
-    }
 
     #[test]
     fn datagram_above_the_mtu_is_detected() {
@@ -243,8 +233,7 @@ mod tests {
     #[test]
     fn excessive_steady_state_traffic_is_detected() {
         let mut history = Fixture::new(2, "CM9");
-        let bound = history.bounds().agreement;
-        history.after(bound);
+        history.settles();
         for _ in 0..300 {
             history.after(Duration::from_millis(100)).sends(0, &[0; 1_000]);
         }
@@ -254,15 +243,14 @@ mod tests {
     #[test]
     fn excessive_traffic_to_unresponsive_addresses_is_detected() {
         let mut history = Fixture::new(2, "CM9");
-        let bound = history.bounds().agreement;
-        history.after(bound);
+        history.settles();
         for _ in 0..30 {
-            history.after(Duration::from_secs(5)).sends(0, &contact());
+            history.after_secs(5).sends(0, &contact());
         }
         history.assert_passes();
 
         for _ in 0..30 {
-            history.after(Duration::from_secs(1)).sends(0, &contact());
+            history.after_secs(1).sends(0, &contact());
         }
         history.assert_violation("silent addresses");
     }

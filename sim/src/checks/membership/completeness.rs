@@ -97,7 +97,7 @@ impl Check<CheckContext<'_>> for Completeness {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::fixture::Fixture;
     use core::time::Duration;
 
     #[test]
@@ -114,6 +114,6 @@ mod tests {
         history.all_members_up();
         let bound = history.bounds().completeness;
         history.crashes(2).after(bound - Duration::from_secs(1)).ends();
-        history.restarts(2, node(3, 2, config())).after(bound * 2).ends().assert_passes();
+        history.restarts(2, 2).after(bound * 2).ends().assert_passes();
     }
 }

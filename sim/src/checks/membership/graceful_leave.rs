@@ -122,7 +122,8 @@ impl Check<CheckContext<'_>> for GracefulLeave {
 #[cfg(test)]
 mod tests {
     use crate::checks::fixture::{Fixture, config, node};
-    use bruit_core::{Command, MemberChange, NodeId, Notice};
+    use bruit_core::MemberChange::{Down, Left};
+    use bruit_core::{Command, NodeId, Notice};
     use core::time::Duration;
 
     const LEAVE: Command = Command::Leave { within: Duration::from_secs(5) };
@@ -131,7 +132,7 @@ mod tests {
     fn node_that_considers_itself_down_is_detected() {
         let mut history = Fixture::new(2, "CM8");
         history
-            .reports_member(0, MemberChange::Down, 1, 0)
+            .reports(0, Down, 1)
             .sets_node(0, node(1, 1, config()))
             .assert_violation("considers itself Down");
     }
@@ -139,40 +140,33 @@ mod tests {
     #[test]
     fn graceful_leave_reported_as_a_failure_is_detected() {
         let mut history = Fixture::new(3, "CM8");
-        history.all_members_up().after(Duration::from_secs(1)).receives_command(1, &LEAVE);
-        history
-            .after(Duration::from_secs(9))
-            .reports_member(0, MemberChange::Down, 2, 0)
-            .assert_violation("n2 left at");
+        history.all_members_up().after_secs(1).receives_command(1, &LEAVE);
+        history.after_secs(9).reports(0, Down, 2).assert_violation("n2 left at");
     }
 
     #[test]
     fn failure_report_for_a_leave_that_a_peer_saw_is_detected() {
         let mut history = Fixture::new(4, "CM8");
         let bound = history.bounds().leave;
-        history.all_members_up().after(Duration::from_secs(1)).partitions(1, 3).receives_command(1, &LEAVE);
-        history
-            .reports_member(2, MemberChange::Left, 2, 0)
-            .after(bound)
-            .reports_member(0, MemberChange::Down, 2, 0)
-            .assert_violation("n2 left at");
+        history.all_members_up().after_secs(1).partitions(1, 3).receives_command(1, &LEAVE);
+        history.reports(2, Left, 2).after(bound).reports(0, Down, 2).assert_violation("n2 left at");
     }
 
     #[test]
     fn member_that_leaves_behind_a_partition_may_be_marked_down() {
         let mut history = Fixture::new(4, "CM8");
         let bound = history.bounds().leave;
-        history.all_members_up().after(Duration::from_secs(1)).receives_command(1, &LEAVE);
-        history.reports_member(2, MemberChange::Left, 2, 0).partitions(0, 2).after(bound);
-        history.reports_member(0, MemberChange::Down, 2, 0).assert_passes();
+        history.all_members_up().after_secs(1).receives_command(1, &LEAVE);
+        history.reports(2, Left, 2).partitions(0, 2).after(bound);
+        history.reports(0, Down, 2).assert_passes();
     }
 
     #[test]
     fn member_that_leaves_while_still_joining_may_be_marked_down() {
         let mut history = Fixture::new(3, "CM8");
-        history.all_members_up().crashes(1).stops(1).restarts(1, node(2, 2, config()));
-        history.joins(1).after(Duration::from_secs(1)).receives_command(1, &LEAVE);
-        history.after(Duration::from_secs(9)).reports_member(0, MemberChange::Down, 2, 0).assert_passes();
+        history.all_members_up().crashes(1).stops(1).restarts(1, 2);
+        history.joins(1).after_secs(1).receives_command(1, &LEAVE);
+        history.after_secs(9).reports(0, Down, 2).assert_passes();
     }
 
     #[test]
@@ -204,12 +198,8 @@ mod tests {
     fn correctly_reported_leave_passes_the_check() {
         let mut history = Fixture::new(3, "CM8");
         let bound = history.bounds().completeness;
-        history
-            .all_members_up()
-            .receives_command(1, &LEAVE)
-            .reports_member(0, MemberChange::Left, 2, 0)
-            .reports_member(2, MemberChange::Left, 2, 0);
+        history.all_members_up().receives_command(1, &LEAVE).reports(0, Left, 2).reports(2, Left, 2);
         history.after(bound).ends().assert_passes();
-        history.crashes(2).reports_member(0, MemberChange::Down, 3, 0).assert_passes();
+        history.crashes(2).reports(0, Down, 3).assert_passes();
     }
 }

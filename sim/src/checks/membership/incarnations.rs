@@ -127,8 +127,7 @@ impl Check<CheckContext<'_>> for Incarnations {
 mod tests {
     use crate::checks::fixture::{Fixture, config, node};
     use crate::kernel::Memory;
-    use bruit_core::MemberChange;
-    use core::time::Duration;
+    use bruit_core::MemberChange::{Down, Suspected, Up, Updated};
 
     #[test]
     fn decrease_of_the_local_incarnation_is_detected() {
@@ -142,92 +141,67 @@ mod tests {
     #[test]
     fn incarnation_that_was_never_issued_is_detected() {
         let mut history = Fixture::new(2, "CM4");
-        history.reports_member(0, MemberChange::Suspected, 2, 3).assert_violation("n2 never had");
+        history.reports_at(0, Suspected, 2, 3).assert_violation("n2 never had");
     }
 
     #[test]
     fn decrease_of_a_peer_incarnation_is_detected() {
         let mut history = Fixture::new(2, "CM4");
-        history.sets_node(1, node(2, 1, config())).reports_member(0, MemberChange::Up, 2, 0).assert_passes();
+        history.sets_node(1, node(2, 1, config())).reports(0, Up, 2).assert_passes();
         let mut lower = crate::checks::fixture::member(2, 0, bruit_core::MemberState::Alive);
         history.sets_node(1, node(2, 2, config()));
         lower.incarnation.epoch = 2;
-        history
-            .notices(0, &bruit_core::Notice::Member { change: MemberChange::Updated, member: lower })
-            .assert_passes();
-        history.reports_member(0, MemberChange::Updated, 2, 0).assert_violation("fell from 2.0 to 1.0");
+        history.notices(0, &bruit_core::Notice::Member { change: Updated, member: lower }).assert_passes();
+        history.reports(0, Updated, 2).assert_violation("fell from 2.0 to 1.0");
     }
 
     /// Returns a history in which member 2 is known at incarnation 1.0, crashes, and restarts in this epoch.
-    fn restarted(epoch: u64) -> Fixture {
+    fn restarted(epoch: u64, memory: Memory) -> Fixture {
         let mut history = Fixture::new(3, "CM4");
-        history.sets_node(1, node(2, 1, config())).reports_member(0, MemberChange::Up, 2, 0);
-        history.after(Duration::from_secs(1)).crashes(1).reports_member(0, MemberChange::Down, 2, 0);
-        history.restarts(1, node(2, epoch, config())).joins(1).sets_node(1, node(2, epoch, config()));
+        history.handles(1).reports(0, Up, 2).after_secs(1).crashes(1).reports(0, Down, 2);
+        history.restarts_with(1, epoch, memory).joins(1).handles(1);
         history
     }
 
     #[test]
     fn restart_at_an_incarnation_known_to_a_running_peer_is_detected() {
-        let mut history = restarted(1);
-        let bound = history.bounds().agreement;
+        let mut history = restarted(1, Memory::Amnesia);
         history.ends().assert_passes();
-        history
-            .after(bound)
-            .ends()
-            .assert_violation("at incarnation 1.0, but n1 knew an earlier boot at 1.0");
+        history.settles().ends().assert_violation("at incarnation 1.0, but n1 knew an earlier boot at 1.0");
     }
 
     #[test]
     fn restart_at_an_incarnation_known_to_a_crashed_peer_is_detected() {
-        let mut history = restarted(1);
-        let bound = history.bounds().agreement;
+        let mut history = restarted(1, Memory::Amnesia);
         history
             .crashes(0)
-            .after(bound)
+            .settles()
             .ends()
             .assert_violation("an earlier boot was known at the same incarnation");
     }
 
     #[test]
     fn forgotten_incarnation_may_be_reused_after_a_clock_reset() {
-        let restarted = |holder_runs: bool| {
-            let mut history = Fixture::new(3, "CM4");
-            history.sets_node(1, node(2, 1, config())).reports_member(0, MemberChange::Up, 2, 0);
-            history.after(Duration::from_secs(1)).crashes(1).reports_member(0, MemberChange::Down, 2, 0);
-            history.restarts_with(1, node(2, 1, config()), Memory::AmnesiaClockBack).joins(1);
-            history.sets_node(1, node(2, 1, config()));
-            if !holder_runs {
-                history.crashes(0);
-            }
-            let bound = history.bounds().agreement;
-            history.after(bound).ends();
-            history
-        };
-
-        restarted(true).assert_violation("n1 knew an earlier boot at 1.0");
-        restarted(false).assert_passes();
+        let history = || restarted(1, Memory::AmnesiaClockBack);
+        history().settles().ends().assert_violation("n1 knew an earlier boot at 1.0");
+        history().crashes(0).settles().ends().assert_passes();
     }
 
     #[test]
     fn restart_at_a_higher_or_unobserved_incarnation_is_accepted() {
-        let mut history = restarted(2);
-        let bound = history.bounds().agreement;
-        history.after(bound).ends().assert_passes();
+        let mut history = restarted(2, Memory::Amnesia);
+        history.settles().ends().assert_passes();
 
         let mut history = Fixture::new(3, "CM4");
-        history.sets_node(1, node(2, 1, config())).crashes(1).restarts(1, node(2, 1, config())).joins(1);
-        history.sets_node(1, node(2, 1, config())).reports_member(0, MemberChange::Up, 2, 0);
-        history.after(bound).ends().assert_passes();
+        history.sets_node(1, node(2, 1, config())).crashes(1).restarts(1, 1).joins(1);
+        history.sets_node(1, node(2, 1, config())).reports(0, Up, 2);
+        history.settles().ends().assert_passes();
     }
 
     #[test]
     fn incarnation_may_increase_after_a_join() {
         let mut history = Fixture::new(2, "CM4");
         history.sets_node(0, node(1, 1, config())).sets_node(0, node(1, 2, config()));
-        history
-            .reports_member(1, MemberChange::Up, 1, 0)
-            .reports_member(0, MemberChange::Up, 2, 0)
-            .assert_passes();
+        history.reports(1, Up, 1).reports(0, Up, 2).assert_passes();
     }
 }

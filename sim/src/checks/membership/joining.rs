@@ -213,7 +213,8 @@ impl Check<CheckContext<'_>> for Joining {
 #[cfg(test)]
 mod tests {
     use crate::checks::fixture::{Fixture, config, node};
-    use bruit_core::{Config, MemberChange, Notice, virtual_addr};
+    use bruit_core::MemberChange::{Forgotten, Up};
+    use bruit_core::{Config, Notice, virtual_addr};
 
     #[test]
     fn joiner_unknown_to_one_member_is_detected() {
@@ -221,12 +222,7 @@ mod tests {
         history.all_members_up();
         let bound = history.bounds().join;
         history.after(bound).ends().assert_passes();
-        history.starts(node(4, 1, config())).all_members_up().reports_member(
-            1,
-            MemberChange::Forgotten,
-            4,
-            0,
-        );
+        history.starts(node(4, 1, config())).all_members_up().reports(1, Forgotten, 4);
         let bound = history.bounds().join;
         history.after(bound).ends().assert_violation("does not know n4");
     }
@@ -234,7 +230,7 @@ mod tests {
     #[test]
     fn joiner_with_an_incomplete_view_is_detected() {
         let mut history = Fixture::new(3, "CM10");
-        history.all_members_up().reports_member(2, MemberChange::Forgotten, 1, 0);
+        history.all_members_up().reports(2, Forgotten, 1);
         let bound = history.bounds().join;
         history.after(bound).ends().assert_violation("does not know n1");
     }
@@ -242,11 +238,8 @@ mod tests {
     #[test]
     fn merge_of_differently_named_clusters_is_detected() {
         let mut history = Fixture::new(2, "CM10");
-        history
-            .starts(node(3, 1, Config::lan("another")))
-            .reports_member(0, MemberChange::Up, 2, 0)
-            .assert_passes();
-        history.reports_member(0, MemberChange::Up, 3, 0).assert_violation("n3 of cluster another");
+        history.starts(node(3, 1, Config::lan("another"))).reports(0, Up, 2).assert_passes();
+        history.reports(0, Up, 3).assert_violation("n3 of cluster another");
     }
 
     /// Returns a history with two processes in one cluster, and a third process in another cluster.

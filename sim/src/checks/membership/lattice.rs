@@ -204,17 +204,16 @@ impl Check<CheckContext<'_>> for Lattice {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checks::fixture::{Fixture, config, incarnation};
+    use crate::checks::fixture::{Fixture, datagram, incarnation};
     use bruit_core::wire::RecordFields;
 
-    fn record(id: u64, counter: u32, meta: &[u8]) -> Vec<u8> {
-        RecordFields { meta, ..forge::record(id, incarnation(1, counter)) }.encode()
+    fn receive_record(history: &mut Fixture, id: u64, counter: u32, meta: &[u8]) {
+        let bytes = RecordFields { meta, ..forge::record(id, incarnation(1, counter)) }.encode();
+        receive(history, Alive(Record::read(&bytes).expect("the record was just encoded")).into());
     }
 
     fn receive(history: &mut Fixture, message: Message<'_>) {
-        let header = forge::header("fixture", NodeId(2), NodeId(1));
-        let bytes = forge::datagram(&header, &[message]);
-        history.delivers(1, 0, &bytes);
+        history.delivers(1, 0, &datagram(2, 1, message));
     }
 
     #[test]
@@ -222,24 +221,10 @@ mod tests {
         let mut history = Fixture::new(2, "CM5");
         for counter in 0..4 {
             for id in 3..9 {
-                let bytes = record(id, counter, &[counter.to_le_bytes()[0]]);
-                receive(
-                    &mut history,
-                    Alive(Record::read(&bytes).expect("the record was just encoded")).into(),
-                );
+                receive_record(&mut history, id, counter, &[counter.to_le_bytes()[0]]);
 
                 let state = [MemberState::Suspect, MemberState::Down, MemberState::Left][(id % 3) as usize];
-                let removed = false;
-                let age = 0;
-                let author = NodeId(2);
-                let verdict = Verdict {
-                    id: NodeId(id),
-                    incarnation: incarnation(1, counter),
-                    state,
-                    removed,
-                    age,
-                    author,
-                };
+                let verdict = Verdict { incarnation: incarnation(1, counter), ..verdict(id, state, false) };
                 receive(&mut history, verdict.into());
             }
         }
@@ -255,8 +240,7 @@ mod tests {
     fn order_of_gossiped_down_verdicts_and_removals_does_not_matter() {
         let mut history = Fixture::new(2, "CM5");
         for id in 3..7 {
-            let bytes = record(id, 0, &[]);
-            receive(&mut history, Alive(Record::read(&bytes).expect("the record was just encoded")).into());
+            receive_record(&mut history, id, 0, &[]);
             receive(&mut history, verdict(id, MemberState::Suspect, false).into());
             receive(&mut history, verdict(id, MemberState::Down, id == 3).into());
         }
@@ -266,12 +250,9 @@ mod tests {
     #[test]
     fn order_dependent_member_table_is_detected() {
         // The members exceed the table's capacity. The first arrivals win, so the order matters.
-        let mut config = config();
-        config.membership.members_max = 4;
-        let mut history = Fixture::configured(2, "CM5", config);
+        let mut history = Fixture::configured(2, "CM5", |config| config.membership.members_max = 4);
         for id in 3..13 {
-            let bytes = record(id, 0, &[]);
-            receive(&mut history, Alive(Record::read(&bytes).expect("the record was just encoded")).into());
+            receive_record(&mut history, id, 0, &[]);
         }
         history.ends().assert_violation("a different table");
     }

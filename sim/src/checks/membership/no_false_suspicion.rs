@@ -84,37 +84,26 @@ impl Check<CheckContext<'_>> for NoFalseSuspicion {
 mod tests {
     use core::time::Duration;
 
-    use bruit_core::MemberChange;
+    use bruit_core::MemberChange::{Refuted, Suspected, Up};
 
     use crate::checks::fixture::Fixture;
 
     #[test]
     fn suspicion_of_an_indirectly_reachable_member_is_detected() {
         let mut history = Fixture::new(3, "CM16");
-        history
-            .all_members_up()
-            .partitions(0, 1)
-            .reports_member(0, MemberChange::Suspected, 2, 0)
-            .assert_passes();
+        history.all_members_up().partitions(0, 1).reports(0, Suspected, 2).assert_passes();
         let bound = history.bounds().doubts;
-        history.reports_member(0, MemberChange::Refuted, 2, 1).after(bound + Duration::from_secs(1));
-        history
-            .reports_member(0, MemberChange::Suspected, 2, 1)
-            .assert_violation("although it is running and others reach it");
+        history.reports_at(0, Refuted, 2, 1).after(bound + Duration::from_secs(1));
+        history.reports_at(0, Suspected, 2, 1).assert_violation("although it is running and others reach it");
     }
 
     #[test]
     fn old_suspicion_may_keep_spreading_until_it_is_refuted() {
         let mut history = Fixture::new(4, "CM16");
         let bound = history.all_members_up().bounds().doubts;
-        history.partitions(0, 1).after(bound / 2).reports_member(2, MemberChange::Suspected, 2, 1);
-        history.after(bound).reports_member(0, MemberChange::Suspected, 2, 1).assert_passes();
-        history.reports_member(0, MemberChange::Refuted, 2, 2).reports_member(
-            0,
-            MemberChange::Suspected,
-            2,
-            2,
-        );
+        history.partitions(0, 1).after(bound / 2).reports_at(2, Suspected, 2, 1);
+        history.after(bound).reports_at(0, Suspected, 2, 1).assert_passes();
+        history.reports_at(0, Refuted, 2, 2).reports_at(0, Suspected, 2, 2);
         history.assert_violation("although it is running and others reach it");
     }
 
@@ -123,13 +112,8 @@ mod tests {
         let suspected = |returned: u64, late: bool| {
             let mut history = Fixture::new(4, "CM16");
             let bound = history.all_members_up().bounds().doubts;
-            history.partitions(0, 1).after(bound * 2).reports_member(2, MemberChange::Up, returned, 1);
-            history.after(if late { bound * 2 } else { bound / 2 }).reports_member(
-                0,
-                MemberChange::Suspected,
-                2,
-                1,
-            );
+            history.partitions(0, 1).after(bound * 2).reports_at(2, Up, returned, 1);
+            history.after(if late { bound * 2 } else { bound / 2 }).reports_at(0, Suspected, 2, 1);
             history
         };
 
@@ -144,12 +128,7 @@ mod tests {
         let mut history = Fixture::new(3, "CM16");
         history.all_members_up().partitions(0, 1).partitions(2, 1).crashes(2);
         let long = history.bounds().doubts * 2;
-        history.after(long).reports_member(0, MemberChange::Suspected, 2, 0).reports_member(
-            0,
-            MemberChange::Suspected,
-            3,
-            0,
-        );
+        history.after(long).reports(0, Suspected, 2).reports(0, Suspected, 3);
         history.assert_passes();
     }
 }

@@ -113,20 +113,17 @@ impl Check<CheckContext<'_>> for NoHijack {
 mod tests {
     use core::time::Duration;
 
-    use bruit_core::NodeId;
     use bruit_core::wire::{Nack, Ping};
 
-    use crate::checks::fixture::Fixture;
-    use crate::network::forge;
+    use crate::checks::fixture::{Fixture, datagram};
 
     #[test]
     fn ping_to_the_spoofer_of_a_reachable_member_is_detected() {
-        let header = forge::header("fixture", NodeId(2), NodeId(1));
-        let ping = forge::datagram(&header, &[Ping { seq: 1, roots: [0; 3], kv: None }.into()]);
-        let response = forge::datagram(&header, &[Nack { seq: 1 }.into()]);
+        let ping = datagram(2, 1, Ping { seq: 1, roots: [0; 3], kv: None });
+        let response = datagram(2, 1, Nack { seq: 1 });
 
         let mut history = Fixture::new(2, "CM18");
-        history.after(Duration::from_secs(1)).is_spoofed(0, b"?").sends(1, &ping).assert_passes();
+        history.after_secs(1).is_spoofed(0, b"?").sends(1, &ping).assert_passes();
         history.delivers(0, 1, b"?").sends(1, &ping).assert_passes();
         history.delivers(0, 1, &response).sends(1, &response).assert_passes();
         history.sends(1, &ping).assert_violation("sends the traffic for n1 to");
@@ -134,11 +131,10 @@ mod tests {
 
     #[test]
     fn spoofer_may_be_pinged_after_its_victim_silently_changes_address() {
-        let header = forge::header("fixture", NodeId(2), NodeId(1));
-        let ping = forge::datagram(&header, &[Ping { seq: 1, roots: [0; 3], kv: None }.into()]);
+        let ping = datagram(2, 1, Ping { seq: 1, roots: [0; 3], kv: None });
         let mut history = Fixture::new(2, "CM18");
         let bound = history.bounds().doubt;
-        history.after(Duration::from_secs(1)).moves(0).is_spoofed(0, b"?");
+        history.after_secs(1).moves(0).is_spoofed(0, b"?");
         history.after(bound + Duration::from_secs(1)).delivers(0, 1, b"!").sends(1, &ping).assert_passes();
     }
 }

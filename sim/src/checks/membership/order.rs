@@ -178,9 +178,9 @@ mod tests {
 
     fn history(changes: &[MemberChange]) -> Fixture {
         let mut history = Fixture::new(2, "CM11");
-        history.reports_member(0, Up, 1, 0).reports_member(1, Up, 2, 0);
+        history.reports(0, Up, 1).reports(1, Up, 2);
         for change in changes {
-            history.reports_member(0, *change, 2, 0);
+            history.reports(0, *change, 2);
         }
         history
     }
@@ -244,14 +244,11 @@ mod tests {
         alive
             .receives_command(0, &veto)
             .notices(0, &left(MemberState::Alive))
-            .reports_member(0, Up, 2, 0)
+            .reports(0, Up, 2)
             .assert_passes();
 
         let mut gone = history(&[Up]);
-        gone.receives_command(0, &veto)
-            .reports_member(0, Left, 2, 0)
-            .reports_member(0, Forgotten, 2, 0)
-            .assert_passes();
+        gone.receives_command(0, &veto).reports(0, Left, 2).reports(0, Forgotten, 2).assert_passes();
     }
 
     #[test]

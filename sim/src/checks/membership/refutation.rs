@@ -84,58 +84,34 @@ impl Check<CheckContext<'_>> for Refutation {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::{Fixture, incarnation};
-    use crate::network::forge;
-    use bruit_core::wire::{Alive, Record};
-    use bruit_core::{Config, Hearsay, MemberChange, NodeId};
-    use core::time::Duration;
+    use crate::checks::fixture::{Fixture, contact};
+    use bruit_core::Hearsay;
+    use bruit_core::MemberChange::{Down, Refuted, Suspected};
 
     #[test]
     fn unrefuted_suspicion_of_a_live_member_is_detected() {
         let mut history = Fixture::new(3, "CM6");
-        history.partitions(0, 1).heals().after(Duration::from_secs(1)).reports_member(
-            0,
-            MemberChange::Suspected,
-            2,
-            0,
-        );
-        history
-            .after(Duration::from_secs(9))
-            .reports_member(0, MemberChange::Down, 2, 0)
-            .assert_violation("n2 was not refuted");
+        history.partitions(0, 1).heals().after_secs(1).reports(0, Suspected, 2);
+        history.after_secs(9).reports(0, Down, 2).assert_violation("n2 was not refuted");
     }
 
     #[test]
     fn unrefuted_suspicion_after_an_address_change_is_detected() {
         let mut history = Fixture::new(3, "CM6");
-        history.moves(1).after(Duration::from_secs(1)).reports_member(0, MemberChange::Suspected, 2, 0);
-        history
-            .after(Duration::from_secs(9))
-            .reports_member(0, MemberChange::Down, 2, 0)
-            .assert_violation("n2 was not refuted");
-    }
-
-    fn datagram_to_n2() -> Vec<u8> {
-        let record = forge::record(1, incarnation(1, 0)).encode();
-        let alive = Alive(Record::read(&record).expect("the record was just encoded"));
-        forge::datagram(&forge::header("fixture", NodeId(1), NodeId(2)), &[alive.into()])
+        history.moves(1).after_secs(1).reports(0, Suspected, 2);
+        history.after_secs(9).reports(0, Down, 2).assert_violation("n2 was not refuted");
     }
 
     #[test]
     fn refutation_is_required_once_the_observer_reaches_the_new_address() {
         let marked_down = |found: bool| {
             let mut history = Fixture::new(3, "CM6");
-            history.all_members_up().after(Duration::from_secs(1)).moves_silently(1);
+            history.all_members_up().after_secs(1).moves_silently(1);
             if found {
-                history.delivers(0, 1, &datagram_to_n2());
+                history.delivers(0, 1, &contact());
             }
-            history.delivers(2, 1, &datagram_to_n2()).after(Duration::from_secs(1)).reports_member(
-                0,
-                MemberChange::Suspected,
-                2,
-                0,
-            );
-            history.after(Duration::from_secs(9)).reports_member(0, MemberChange::Down, 2, 0);
+            history.delivers(2, 1, &contact()).after_secs(1).reports(0, Suspected, 2);
+            history.after_secs(9).reports(0, Down, 2);
             history
         };
 
@@ -146,30 +122,19 @@ mod tests {
     #[test]
     fn no_refutation_is_required_after_both_members_change_address() {
         let mut history = Fixture::new(3, "CM6");
-        history
-            .after(Duration::from_secs(1))
-            .moves_silently(1)
-            .delivers(0, 1, &datagram_to_n2())
-            .moves_silently(0);
-        history.after(Duration::from_secs(1)).reports_member(0, MemberChange::Suspected, 2, 0);
-        history.after(Duration::from_secs(9)).reports_member(0, MemberChange::Down, 2, 0).assert_passes();
+        history.after_secs(1).moves_silently(1).delivers(0, 1, &contact()).moves_silently(0);
+        history.after_secs(1).reports(0, Suspected, 2);
+        history.after_secs(9).reports(0, Down, 2).assert_passes();
     }
 
     #[test]
     fn paused_bystander_excuses_a_missing_refutation_only_if_gossip_is_trusted() {
         let marked_down = |hearsay, late: bool| {
-            let mut config = Config::lan("fixture");
-            config.membership.hearsay = hearsay;
-            let mut history = Fixture::configured(3, "CM6", config);
+            let mut history = Fixture::configured(3, "CM6", |config| config.membership.hearsay = hearsay);
             let doubt = history.bounds().doubt;
-            history.after(Duration::from_secs(1)).pauses(2).after(Duration::from_secs(1)).resumes(2);
-            history.after(if late { doubt * 2 } else { doubt / 2 }).reports_member(
-                0,
-                MemberChange::Suspected,
-                2,
-                0,
-            );
-            history.after(Duration::from_secs(1)).reports_member(0, MemberChange::Down, 2, 0);
+            history.after_secs(1).pauses(2).after_secs(1).resumes(2);
+            history.after(if late { doubt * 2 } else { doubt / 2 }).reports(0, Suspected, 2);
+            history.after_secs(1).reports(0, Down, 2);
             history
         };
 
@@ -181,26 +146,19 @@ mod tests {
     #[test]
     fn endless_suspicion_is_detected() {
         let mut history = Fixture::new(3, "CM6");
-        history
-            .reports_member(0, MemberChange::Suspected, 2, 0)
-            .after(Duration::from_secs(600))
-            .ends()
-            .assert_violation("has suspected n2");
+        history.reports(0, Suspected, 2).after_secs(600).ends().assert_violation("has suspected n2");
     }
 
     #[test]
     fn suspicion_is_allowed_if_refuted_or_caused_by_a_partition() {
         let mut history = Fixture::new(3, "CM6");
-        history
-            .reports_member(0, MemberChange::Suspected, 2, 0)
-            .reports_member(0, MemberChange::Refuted, 2, 1)
-            .after(Duration::from_secs(600));
+        history.reports(0, Suspected, 2).reports_at(0, Refuted, 2, 1).after_secs(600);
 
         history
             .partitions(0, 1)
-            .reports_member(0, MemberChange::Suspected, 2, 1)
+            .reports_at(0, Suspected, 2, 1)
             .heals()
-            .reports_member(0, MemberChange::Down, 2, 1)
+            .reports_at(0, Down, 2, 1)
             .ends()
             .assert_passes();
     }

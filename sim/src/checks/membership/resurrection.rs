@@ -62,45 +62,30 @@ impl Check<CheckContext<'_>> for NoResurrection {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::{Fixture, config, node};
-    use bruit_core::MemberChange;
-    use core::time::Duration;
+    use crate::checks::fixture::{Fixture, config};
+    use bruit_core::MemberChange::{Down, Forgotten, Left, Up};
 
     #[test]
     fn member_revived_at_the_same_incarnation_is_detected() {
         let mut history = Fixture::new(3, "CM3");
-        history
-            .reports_member(0, MemberChange::Down, 2, 4)
-            .reports_member(0, MemberChange::Up, 2, 4)
-            .assert_violation("n2 is Up at 1.0+4");
+        history.reports_at(0, Down, 2, 4).reports_at(0, Up, 2, 4).assert_violation("n2 is Up at 1.0+4");
     }
 
     #[test]
     fn forgotten_member_revived_at_an_older_incarnation_is_detected() {
         let mut history = Fixture::new(3, "CM3");
-        history.reports_member(0, MemberChange::Left, 2, 4).reports_member(0, MemberChange::Forgotten, 2, 4);
-        history
-            .after(Duration::from_secs(60))
-            .reports_member(0, MemberChange::Up, 2, 3)
-            .assert_violation("n2 is Up at 1.0+3");
+        history.reports_at(0, Left, 2, 4).reports_at(0, Forgotten, 2, 4);
+        history.after_secs(60).reports_at(0, Up, 2, 3).assert_violation("n2 is Up at 1.0+3");
     }
 
     #[test]
     fn member_may_return_if_its_down_verdict_no_longer_applies() {
         let mut history = Fixture::new(3, "CM3");
-        history
-            .reports_member(0, MemberChange::Down, 2, 4)
-            .reports_member(0, MemberChange::Up, 2, 5)
-            .reports_member(1, MemberChange::Up, 2, 4);
+        history.reports_at(0, Down, 2, 4).reports_at(0, Up, 2, 5).reports_at(1, Up, 2, 4);
 
-        history.reports_member(0, MemberChange::Down, 3, 0).after(config().membership.forget_after);
-        history.reports_member(0, MemberChange::Up, 3, 0).assert_passes();
+        history.reports(0, Down, 3).after(config().membership.forget_after);
+        history.reports(0, Up, 3).assert_passes();
 
-        history
-            .reports_member(2, MemberChange::Down, 2, 9)
-            .crashes(2)
-            .restarts(2, node(3, 2, config()))
-            .reports_member(2, MemberChange::Up, 2, 9)
-            .assert_passes();
+        history.reports_at(2, Down, 2, 9).crashes(2).restarts(2, 2).reports_at(2, Up, 2, 9).assert_passes();
     }
 }

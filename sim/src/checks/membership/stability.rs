@@ -175,19 +175,14 @@ impl Check<CheckContext<'_>> for Stability {
 #[cfg(test)]
 mod tests {
     use crate::checks::fixture::Fixture;
-    use bruit_core::MemberChange;
+    use bruit_core::MemberChange::{Down, Up};
     use core::time::Duration;
 
     #[test]
     fn flapping_member_is_detected() {
         let mut history = Fixture::new(3, "CM12");
         for _ in 0..8 {
-            history.after(Duration::from_secs(5)).reports_member(0, MemberChange::Up, 2, 0).reports_member(
-                0,
-                MemberChange::Down,
-                2,
-                0,
-            );
+            history.after_secs(5).reports(0, Up, 2).reports(0, Down, 2);
         }
         history.assert_violation("n2 has returned");
     }
@@ -195,7 +190,7 @@ mod tests {
     #[test]
     fn healthy_member_marked_down_by_a_majority_is_detected() {
         let mut history = Fixture::new(3, "CM12");
-        history.reports_member(0, MemberChange::Down, 2, 0).reports_member(2, MemberChange::Down, 2, 0);
+        history.reports(0, Down, 2).reports(2, Down, 2);
         let bound = history.bounds().refutation;
         history
             .after(bound + Duration::from_secs(1))
@@ -207,15 +202,10 @@ mod tests {
     fn member_still_considered_down_long_after_a_partition_is_detected() {
         let mut history = Fixture::new(3, "CM12");
         let bound = history.bounds().reunion;
-        history.partitions(0, 1).partitions(2, 1).reports_member(0, MemberChange::Down, 2, 0).reports_member(
-            2,
-            MemberChange::Down,
-            2,
-            0,
-        );
+        history.partitions(0, 1).partitions(2, 1).reports(0, Down, 2).reports(2, Down, 2);
         history.after(bound * 2).ends().assert_passes();
         history.heals().after(bound).ends().assert_passes();
-        history.after(Duration::from_secs(1)).ends().assert_violation("healthy n2");
+        history.after_secs(1).ends().assert_violation("healthy n2");
     }
 
     #[test]
@@ -225,32 +215,24 @@ mod tests {
         let refutation = history.bounds().refutation;
         assert!(refutation < history.bounds().reunion);
 
-        history.partitions(0, 1).partitions(2, 1).after(Duration::from_secs(5)).heals();
+        history.partitions(0, 1).partitions(2, 1).after_secs(5).heals();
         history.after(doubt + Duration::from_secs(1));
-        history.reports_member(0, MemberChange::Down, 2, 0).reports_member(2, MemberChange::Down, 2, 0);
+        history.reports(0, Down, 2).reports(2, Down, 2);
         history.after(refutation).ends().assert_passes();
-        history
-            .after(Duration::from_secs(1))
-            .ends()
-            .assert_violation("2 of 2 healthy observers consider healthy n2 down");
+        history.after_secs(1).ends().assert_violation("2 of 2 healthy observers consider healthy n2 down");
     }
 
     #[test]
     fn occasional_state_changes_do_not_count_as_flapping() {
         let mut history = Fixture::new(4, "CM12");
         for _ in 0..20 {
-            history.after(Duration::from_secs(20)).reports_member(0, MemberChange::Up, 2, 0).reports_member(
-                0,
-                MemberChange::Down,
-                2,
-                0,
-            );
+            history.after_secs(20).reports(0, Up, 2).reports(0, Down, 2);
         }
 
         history.crashes(3);
         for observer in 0..3 {
-            history.reports_member(observer, MemberChange::Down, 4, 0);
+            history.reports(observer, Down, 4);
         }
-        history.after(Duration::from_secs(6_000)).ends().assert_passes();
+        history.after_secs(6_000).ends().assert_passes();
     }
 }

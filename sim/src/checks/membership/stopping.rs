@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn previous_boot_may_be_reported_as_a_duplicate_for_a_minute() {
         let mut history = Fixture::new(2, "CM14");
-        history.handles(1).crashes(1).restarts(1, node(2, 2, config())).joins(1).handles(1);
+        history.handles(1).crashes(1).restarts(1, 2).joins(1).handles(1);
         history.after(REPORT_WINDOW).notices(1, &conflict(false)).assert_passes();
         history.after(SECOND).notices(1, &conflict(false)).assert_violation("none has run in the last 60s");
     }

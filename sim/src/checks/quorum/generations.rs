@@ -199,7 +199,6 @@ mod tests {
     #[test]
     fn connected_members_with_different_generations_are_detected() {
         let mut history = Fixture::new(2, "CQ3");
-        let bound = history.bounds().agreement;
-        history.sets_node(0, voter(1, 1, 1)).after(bound).ends().assert_violation("is in generation");
+        history.sets_node(0, voter(1, 1, 1)).settles().ends().assert_violation("is in generation");
     }
 }

@@ -111,22 +111,15 @@ mod tests {
 
     #[test]
     fn quorum_without_a_majority_is_detected() {
-        for up in [1, 2] {
-            let mut history = Fixture::new(3, "CQ2");
-            let bound = history.bounds().completeness + history.bounds().freeze;
-            history.crashes(1).crashes(2).sets_node(0, voter(1, 3, up)).after(bound).handles(0);
-            if up == 2 {
-                history.assert_violation("1 of 3 voters run on its side");
-            } else {
-                history.assert_passes();
-            }
-        }
+        let mut history = Fixture::new(3, "CQ2");
+        let bound = history.bounds().completeness + history.bounds().freeze;
+        history.crashes(1).crashes(2).sets_node(0, voter(1, 3, 1)).after(bound).handles(0).assert_passes();
+        history.after_secs(1).sets_node(0, voter(1, 3, 2)).assert_violation("1 of 3 voters run on its side");
     }
 
     #[test]
     fn connected_members_with_different_rosters_are_detected() {
         let mut history = Fixture::new(2, "CQ2");
-        let bound = history.bounds().agreement;
-        history.sets_node(0, voter(1, 1, 1)).after(bound).ends().assert_violation("has the roster");
+        history.sets_node(0, voter(1, 1, 1)).settles().ends().assert_violation("has the roster");
     }
 }

@@ -96,7 +96,6 @@ impl Check<CheckContext<'_>> for RosterNotices {
 
 #[cfg(test)]
 mod tests {
-    use core::time::Duration;
 
     use bruit_core::quorum::Roster;
     use bruit_core::{Boot, Command, Config, Event, Life, Node, NodeId, Notice, Time, virtual_addr};
@@ -141,16 +140,7 @@ mod tests {
     #[test]
     fn unreported_wait_for_roster_verification_is_detected() {
         let mut history = Fixture::new(1, "CQ4");
-        history
-            .sets_node(0, unverified_node())
-            .after(Duration::from_secs(59))
-            .ticks(0)
-            .handles(0)
-            .assert_passes();
-        history
-            .after(Duration::from_secs(2))
-            .ticks(0)
-            .handles(0)
-            .assert_violation("its roster is unverified");
+        history.sets_node(0, unverified_node()).after_secs(59).ticks(0).handles(0).assert_passes();
+        history.after_secs(2).ticks(0).handles(0).assert_violation("its roster is unverified");
     }
 }

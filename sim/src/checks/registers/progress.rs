@@ -145,14 +145,14 @@ mod tests {
 
     use super::super::test_histories::UNKNOWN;
     use super::*;
-    use crate::checks::election::fixture::{leader, lease_config};
+    use crate::checks::election::fixture::leader;
     use crate::checks::fixture::Fixture;
 
     #[test]
     fn timeout_without_a_fault_is_detected() {
         let history = || {
             let (node, at) = leader(1, Duration::from_secs(60));
-            let mut history = Fixture::configured(1, "CR3", lease_config());
+            let mut history = Fixture::with_leases(1, "CR3");
             history.after(at).sets_node(0, node);
             history
         };

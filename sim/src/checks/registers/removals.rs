@@ -81,27 +81,23 @@ mod tests {
     use core::time::Duration;
 
     use bruit_core::Event;
-    use bruit_core::quorum::{Roster, RosterChange, Seat};
 
     use super::super::test_histories::put;
     use super::*;
     use crate::checks::election::fixture::{leader, lease_config};
-    use crate::checks::fixture::{Fixture, node};
+    use crate::checks::fixture::{Fixture, join_with_voters, node};
 
     /// Returns a history in which member 1 becomes the sole voter, after the disk of the process `failed` has
     /// been failing for a minute.
     fn removal(failed: u32) -> Fixture {
         let mut before = node(1, 1, lease_config());
-        let nodes = [1, 2].map(|id| (NodeId(id), Seat::voter(format!("n{id}")))).into();
-        let change = RosterChange::Replace(Roster { nodes, ..Roster::default() });
-        before.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
-        before.handle(Event::Command(Command::ChangeRoster(change)), Time::ZERO);
+        join_with_voters(&mut before, [1, 2], Time::ZERO);
         let adopted = Notice::Roster { version: before.quorum().version(), overruled: false };
 
         let (mut after, at) = leader(1, Duration::from_secs(60));
         after.handle(Event::Command(Command::Register(put("a"))), Time::ZERO + at);
 
-        let mut history = Fixture::configured(2, "CR7", lease_config());
+        let mut history = Fixture::with_leases(2, "CR7");
         history.sets_node(0, before).notices(0, &adopted);
         history.observes(&Happening::DiskChanged { node: Index(failed), fails: true });
         history.after(at).sets_node(0, after).notices(0, &adopted);

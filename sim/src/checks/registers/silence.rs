@@ -74,36 +74,33 @@ impl Check<CheckContext<'_>> for RegisterSilence {
 mod tests {
     use core::time::Duration;
 
-    use bruit_core::NodeId;
     use bruit_core::wire::RegisterBatch;
 
     use super::super::test_histories::{ABSENT, get};
     use super::*;
-    use crate::checks::election::fixture::{leader, lease_config};
-    use crate::checks::fixture::Fixture;
-    use crate::network::forge;
+    use crate::checks::election::fixture::leader;
+    use crate::checks::fixture::{Fixture, datagram};
 
-    fn datagram() -> Vec<u8> {
-        let header = forge::header(&lease_config().cluster, NodeId(1), NodeId(2));
-        forge::datagram(&header, &[RegisterBatch::new(1, &[]).into()])
+    fn batch() -> Vec<u8> {
+        datagram(1, 2, RegisterBatch::new(1, &[]))
     }
 
     #[test]
     fn activity_of_unused_registers_is_detected() {
-        let history = || Fixture::configured(2, "CR4", lease_config());
+        let history = || Fixture::with_leases(2, "CR4");
         let write = Happening::Storing { node: Index(0), slot: Slot::RegistersLog, serial: 1 };
 
-        history().sends(0, &datagram()).assert_violation("before the first request");
+        history().sends(0, &batch()).assert_violation("before the first request");
         history().observes(&write).assert_violation("before the first request");
-        history().submits(0, get()).sends(0, &datagram()).observes(&write).assert_passes();
+        history().submits(0, get()).sends(0, &batch()).observes(&write).assert_passes();
     }
 
     #[test]
     fn message_of_idle_registers_is_detected() {
         let sends_after = |seconds| {
             let (node, at) = leader(1, Duration::from_secs(seconds));
-            let mut history = Fixture::configured(1, "CR4", lease_config());
-            history.calls(0, get(), ABSENT).after(at).sets_node(0, node).sends(0, &datagram());
+            let mut history = Fixture::with_leases(1, "CR4");
+            history.calls(0, get(), ABSENT).after(at).sets_node(0, node).sends(0, &batch());
             history
         };
         sends_after(20).assert_passes();

@@ -5,9 +5,7 @@ use bruit_core::{Answer, Command, Notice, Version};
 use serde_json::{from_value, json};
 
 use super::operation::RegisterResult;
-use crate::base::Index;
 use crate::checks::fixture::Fixture;
-use crate::kernel::Happening;
 
 pub(super) const ABSENT: RegisterResult = Ok(RegisterResponse::Value(None));
 pub(super) const UNKNOWN: RegisterResult = Err(RegisterError::Unknown);
@@ -47,9 +45,7 @@ fn request_id() -> RequestId {
 
 impl Fixture {
     pub(super) fn accepts(&mut self, node: usize, command: &Command) -> &mut Self {
-        let node = Index::new(node);
-        self.observes(&Happening::Command { node, command });
-        self.observes(&Happening::Answered { node, answer: &Ok(Answer::Requested(request_id())) })
+        self.receives_command(node, command).answers(node, Ok(Answer::Requested(request_id())))
     }
 
     pub(super) fn submits(&mut self, node: usize, request: RegisterRequest) -> &mut Self {

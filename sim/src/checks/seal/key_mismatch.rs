@@ -85,29 +85,25 @@ impl Check<CheckContext<'_>> for KeyMismatch {
 
 #[cfg(test)]
 mod tests {
-    use bruit_core::{Event, Key, Keyring};
+    use bruit_core::{Key, Keyring};
 
     use super::*;
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::fixture::Fixture;
 
     /// Returns a history of two members with different keys.
     fn with_different_keys(is_reported: bool) -> Fixture {
         let mut fixture = Fixture::new(2, "CF4");
         for index in 0..2_u8 {
-            let mut node_state = node(u64::from(index) + 1, 1, config());
             let keyring = Keyring::of(Key::new([index + 1; 32]).expect("the key is valid"));
-            node_state.handle(Event::Command(Command::SetKeyring(keyring)), Time::ZERO);
-            fixture.sets_node(index.into(), node_state);
+            fixture.executes(index.into(), Command::SetKeyring(keyring));
         }
         fixture.joins(0).joins(1);
 
         if is_reported {
             let from = "10.0.0.2:7946".parse().expect("the address is valid");
-            let sender = NodeId(2);
-            fixture
-                .observes(&Happening::Notice { node: Index(0), notice: &Notice::Unsealed { from, sender } });
+            fixture.notices(0, &Notice::Unsealed { from, sender: NodeId(2) });
         }
-        fixture.after(Duration::from_secs(1_000)).ends();
+        fixture.after_secs(1_000).ends();
         fixture
     }
 

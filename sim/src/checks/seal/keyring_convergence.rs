@@ -77,10 +77,10 @@ fn can_decrypt(cx: &CheckContext<'_>, index: Index, key: KeyId) -> Option<bool> 
 #[cfg(test)]
 mod tests {
     use bruit_core::wire::KeyIds;
-    use bruit_core::{Command, Event, Key, KeyChange, Keyring, Time};
+    use bruit_core::{Command, Key, KeyChange, Keyring, Time};
 
     use super::*;
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::fixture::{Fixture, config};
 
     fn key(byte: u8) -> Key {
         Key::new([byte; 32]).expect("the key is valid")
@@ -96,11 +96,10 @@ mod tests {
 
         let mut fixture = Fixture::new(2, "CF3");
         for (index, text) in [&new, if both_have_new_key { &new } else { &old }].into_iter().enumerate() {
-            let mut node_state = node(index as u64 + 1, 1, config());
             let keyring: Keyring = text.parse().expect("the key file is valid");
-            node_state.handle(Event::Command(Command::SetKeyring(keyring)), Time::ZERO);
-            node_state.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
-            fixture.sets_node(index, node_state);
+            fixture
+                .executes(index, Command::SetKeyring(keyring))
+                .executes(index, Command::Join { seeds: Vec::new() });
         }
         fixture.joins(0).joins(1).after(after).ends();
         fixture

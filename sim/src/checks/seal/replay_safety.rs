@@ -89,25 +89,19 @@ mod tests {
     use bruit_core::wire::Nack;
 
     use super::*;
-    use crate::checks::fixture::{Fixture, config, node};
-    use crate::network::forge;
+    use crate::checks::fixture::{Fixture, datagram};
 
     /// Returns a history with a replayed datagram. `changes` selects whether the receiver's metadata changes
     /// during the replay.
     fn replayed(changes: bool) -> Fixture {
-        let bytes =
-            forge::datagram(&forge::header("fixture", NodeId(2), NodeId(1)), &[Nack { seq: 7 }.into()]);
+        let bytes = datagram(2, 1, Nack { seq: 7 });
         let mut fixture = Fixture::new(2, "CF5");
-        let mut node_state = node(1, 1, config());
-        node_state.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
-
-        fixture
-            .sets_node(0, node_state.clone())
-            .observes(&Happening::Replayed { to: Index(0), bytes: &bytes });
+        fixture.executes(0, Command::Join { seeds: Vec::new() });
+        fixture.observes(&Happening::Replayed { to: Index(0), bytes: &bytes });
         if changes {
-            node_state.handle(Event::Command(Command::SetMeta(vec![7])), Time::ZERO);
+            fixture.executes(0, Command::SetMeta(vec![7]));
         }
-        fixture.sets_node(0, node_state).observes(&Happening::Handled { node: Index(0) });
+        fixture.handles(0);
         fixture
     }
 

@@ -38,12 +38,11 @@ impl Check<CheckContext<'_>> for Sealed {
 #[cfg(test)]
 mod tests {
     use bruit_core::wire::Nack;
-    use bruit_core::{Command, Event, Key, Keyring, NodeId, Time};
+    use bruit_core::{Command, Key, Keyring};
 
     use crate::base::Index;
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::fixture::{Fixture, datagram};
     use crate::kernel::Happening;
-    use crate::network::forge;
 
     /// Returns a history in which a process with a key sends one datagram, which is encrypted if `encrypts`
     /// is set.
@@ -51,18 +50,12 @@ mod tests {
         let key = Key::new([7; 32]).expect("the key is valid");
         let text = if unsealed { key.reveal() + "\nunsealed" } else { key.reveal() };
         let keyring: Keyring = text.parse().expect("the key file is valid");
-        let mut node_state = node(1, 1, config());
-        node_state.handle(Event::Command(Command::SetKeyring(keyring.clone())), Time::ZERO);
 
         let mut fixture = Fixture::new(2, "CF1");
-        let plain =
-            forge::datagram(&forge::header("fixture", NodeId(1), NodeId(2)), &[Nack { seq: 7 }.into()]);
+        fixture.executes(0, Command::SetKeyring(keyring.clone()));
+        let plain = datagram(1, 2, Nack { seq: 7 });
         let bytes = if encrypts { keyring.seal(&plain, 2) } else { plain };
-        fixture.sets_node(0, node_state).observes(&Happening::Encrypted {
-            from: Index(0),
-            bytes: &bytes,
-            keys: &[],
-        });
+        fixture.observes(&Happening::Encrypted { from: Index(0), bytes: &bytes, keys: &[] });
         fixture
     }
 

@@ -245,11 +245,9 @@ impl Check<CheckContext<'_>> for FewMoves {
 mod tests {
     use core::time::Duration;
 
-    use bruit_core::Event;
-
-    use super::super::fixture::{lease_config, notice, open, participant};
+    use super::super::fixture::{notice, open, participant, participant_from};
     use super::*;
-    use crate::checks::election::fixture::leader;
+
     use crate::checks::fixture::Fixture;
 
     const LONG_WAIT: Duration = Duration::from_secs(100);
@@ -257,17 +255,13 @@ mod tests {
     #[test]
     fn unowned_shard_in_a_steady_cluster_is_detected() {
         let history = |node| {
-            let mut history = Fixture::configured(1, "CH4", lease_config());
+            let mut history = Fixture::with_leases(1, "CH4");
             history.receives_command(0, &open()).after(LONG_WAIT).sets_node(0, node).ends();
             history
         };
         history(participant(1, LONG_WAIT)).assert_passes();
 
-        let (mut unstarted, at) = leader(1, LONG_WAIT - Duration::from_secs(1));
-        unstarted.handle(Event::Command(open()), Time::ZERO + at);
-        while let Some(now) = unstarted.next_wake().filter(|now| *now <= Time::ZERO + LONG_WAIT) {
-            unstarted.handle(Event::Tick, now);
-        }
+        let unstarted = participant_from(1, LONG_WAIT - Duration::from_secs(1), LONG_WAIT);
         history(unstarted).assert_violation("shard 0 of s has no owner");
     }
 
@@ -275,7 +269,7 @@ mod tests {
     fn backoff_that_lasts_too_long_is_detected() {
         let history = |failures| {
             let notice = Notice::Shards { set: "s".into(), state: ShardsState::BackingOff { failures } };
-            let mut history = Fixture::configured(1, "CH4", lease_config());
+            let mut history = Fixture::with_leases(1, "CH4");
             history.receives_command(0, &open()).notices(0, &notice);
             history.after(LONG_WAIT).sets_node(0, participant(1, LONG_WAIT)).ends();
             history
@@ -298,7 +292,7 @@ mod tests {
 
     #[test]
     fn unnecessary_shard_move_is_detected() {
-        let mut history = Fixture::configured(1, "CH5", lease_config());
+        let mut history = Fixture::with_leases(1, "CH5");
         history
             .after(LONG_WAIT)
             .sets_node(0, participant(1, LONG_WAIT))

@@ -159,7 +159,7 @@ impl Check<CheckContext<'_>> for TimeToFinish {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixture::{lease_config, notice, participant};
+    use super::super::fixture::{notice, participant};
     use super::*;
     use crate::checks::fixture::Fixture;
 
@@ -172,7 +172,7 @@ mod tests {
             .shards("s")
             .and_then(|set| set.owned().next())
             .expect("the only participant owns both shards");
-        let mut history = Fixture::configured(2, check, lease_config());
+        let mut history = Fixture::with_leases(2, check);
         history.after(GAINED_AT).sets_node(0, owner).sets_node(1, participant(2, GAINED_AT));
         history.notices(0, &notice(ShardChange::Gained { token }));
         (history, token)
@@ -183,7 +183,7 @@ mod tests {
         let gained = |token| notice(ShardChange::Gained { token });
         let (mut history, token) = owned("CH1");
         history.notices(1, &gained(token + 9)).assert_violation("two owners");
-        owned("CH1").0.after(Duration::from_secs(16)).notices(1, &gained(token + 9)).assert_passes();
+        owned("CH1").0.after_secs(16).notices(1, &gained(token + 9)).assert_passes();
         owned("CH2").0.notices(1, &gained(token)).assert_violation("did not increase");
         owned("CH2").0.notices(1, &gained(token + 1)).assert_passes();
     }
@@ -192,7 +192,7 @@ mod tests {
     fn shard_gained_before_the_former_owner_could_stop_is_detected() {
         for (seconds, is_released, is_early) in [(1, false, true), (1, true, false), (5, false, false)] {
             let (mut history, token) = owned("CH3");
-            history.notices(0, &notice(ShardChange::Lost { token })).after(Duration::from_secs(seconds));
+            history.notices(0, &notice(ShardChange::Lost { token })).after_secs(seconds);
             if is_released {
                 history.receives_command(0, &Command::ReleaseShard { set: "s".into(), shard: 0, token });
             }

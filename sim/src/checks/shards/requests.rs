@@ -147,9 +147,7 @@ mod tests {
     use bruit_core::{Answer, Command, NodeId, Notice};
     use serde_json::{from_value, json};
 
-    use crate::base::Index;
     use crate::checks::fixture::Fixture;
-    use crate::kernel::Happening;
     use crate::kernel::payload::payload;
 
     fn request() -> TakenRequest {
@@ -158,11 +156,9 @@ mod tests {
     }
 
     fn sent(check: &'static str) -> Fixture {
-        let node = Index(0);
         let command = Command::Request(ShardRequest::new("s", "", request().payload));
         let mut history = Fixture::new(2, check);
-        history.observes(&Happening::Command { node, command: &command });
-        history.observes(&Happening::Answered { node, answer: &Ok(Answer::RequestStarted(request().id)) });
+        history.receives_command(0, &command).answers(0, Ok(Answer::RequestStarted(request().id)));
         history
     }
 

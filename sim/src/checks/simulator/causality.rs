@@ -65,7 +65,7 @@ mod tests {
     #[test]
     fn early_arrival_is_detected() {
         let mut history = Fixture::new(2, "CS3");
-        history.after(Duration::from_secs(1)).has_link_delay(Duration::from_millis(1));
+        history.after_secs(1).has_link_delay(Duration::from_millis(1));
         history.delivers(0, 1, b"?").assert_violation("sooner than the 1ms");
     }
 

@@ -55,7 +55,7 @@ mod tests {
     use bruit_core::NodeId;
     use bruit_core::wire::Nack;
 
-    use crate::checks::fixture::Fixture;
+    use crate::checks::fixture::{Fixture, datagram};
     use crate::network::forge;
 
     #[test]
@@ -68,8 +68,6 @@ mod tests {
 
     #[test]
     fn valid_datagram_is_accepted() {
-        let header = forge::header("fixture", NodeId(1), NodeId(2));
-        let nack = forge::datagram(&header, &[Nack { seq: 7 }.into()]);
-        Fixture::new(2, "CS8").sends(0, &nack).assert_passes();
+        Fixture::new(2, "CS8").sends(0, &datagram(1, 2, Nack { seq: 7 })).assert_passes();
     }
 }

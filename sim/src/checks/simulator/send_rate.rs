@@ -46,7 +46,6 @@ impl Check<CheckContext<'_>> for SendRate {
 mod tests {
     use super::DATAGRAMS_MAX;
     use crate::checks::fixture::Fixture;
-    use core::time::Duration;
 
     #[test]
     fn excessive_send_rate_is_detected() {
@@ -56,7 +55,7 @@ mod tests {
         }
         history.assert_passes();
 
-        history.after(Duration::from_secs(1)).sends(0, b"?").assert_passes();
+        history.after_secs(1).sends(0, b"?").assert_passes();
         for _ in 0..DATAGRAMS_MAX {
             history.sends(0, b"?");
         }

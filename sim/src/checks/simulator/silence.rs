@@ -124,7 +124,6 @@ impl Check<CheckContext<'_>> for Silence {
 
 #[cfg(test)]
 mod tests {
-    use core::time::Duration;
 
     use bruit_core::{Command, Event, Time};
 
@@ -152,31 +151,34 @@ mod tests {
         idle.ticks(1).assert_violation("but requested none");
 
         // This tick stands for a timer of the previous boot. The current boot needs its first tick later.
+        let join = Command::Join { seeds: Vec::new() };
         let mut joined = node(2, 2, config());
-        joined.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
+        joined.handle(Event::Command(join.clone()), Time::ZERO);
         let wake = joined.next_wake().expect("a member always has a probe timer").since(Time::ZERO);
-        let mut history = Fixture::new(2, "CS5");
-        history.crashes(1).restarts(1, joined.clone()).ticks(1).assert_violation("but requested one at");
 
         let mut history = Fixture::new(2, "CS5");
-        history.crashes(1).restarts(1, joined).after(wake).ticks(1).assert_passes();
+        history
+            .crashes(1)
+            .restarts(1, 2)
+            .executes(1, join.clone())
+            .ticks(1)
+            .assert_violation("but requested one at");
+
+        let mut history = Fixture::new(2, "CS5");
+        history.crashes(1).restarts(1, 2).executes(1, join).after(wake).ticks(1).assert_passes();
     }
 
     #[test]
     fn write_confirmation_from_an_earlier_boot_is_detected() {
         let mut history = Fixture::new(2, "CS5");
         history.stores(1, 1).stores(1, 2).is_durable(1, 1).assert_passes();
-        history
-            .crashes(1)
-            .restarts(1, node(2, 2, config()))
-            .is_durable(1, 2)
-            .assert_violation("did not begin it");
+        history.crashes(1).restarts(1, 2).is_durable(1, 2).assert_violation("did not begin it");
     }
 
     #[test]
     fn events_that_normally_accompany_a_pause_are_accepted() {
         let mut history = Fixture::new(2, "CS5");
-        history.stores(1, 1).pauses(1).is_durable(1, 1).after(Duration::from_secs(1)).resumes(1).ticks(1);
+        history.stores(1, 1).pauses(1).is_durable(1, 1).after_secs(1).resumes(1).ticks(1);
         history.assert_passes();
     }
 }

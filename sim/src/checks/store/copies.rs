@@ -110,17 +110,8 @@ mod tests {
     #[test]
     fn value_missing_from_a_replica_is_detected() {
         let mut history = Fixture::new(2, "CK1");
-        let bound = history.bounds().agreement;
-        let mut node_state = node(2, 1, config());
-        history
-            .all_members_up()
-            .sets_node(0, node(1, 1, config()))
-            .sets_node(1, node_state.clone())
-            .after(bound)
-            .ends()
-            .assert_passes();
-
-        node_state.handle(Event::Command(Command::Write(vec![Write::put("k", "v")])), Time::ZERO);
-        history.sets_node(1, node_state).ends().assert_violation("n2 has 1 keys, but this replica has 0");
+        history.all_members_up().settles().ends().assert_passes();
+        history.executes(1, Command::Write(vec![Write::put("k", "v")]));
+        history.ends().assert_violation("n2 has 1 keys, but this replica has 0");
     }
 }

@@ -52,9 +52,8 @@ impl Check<CheckContext<'_>> for CurrentMaps {
 
 #[cfg(test)]
 mod tests {
-    use bruit_core::{
-        Action, Boot, Command, Event, MemberChange, Node, NodeId, Notice, Time, Write, virtual_addr,
-    };
+    use bruit_core::MemberChange::Up;
+    use bruit_core::{Action, Boot, Command, Event, Node, NodeId, Notice, Time, Write, virtual_addr};
 
     use crate::checks::fixture::{Fixture, config, node};
 
@@ -97,7 +96,7 @@ mod tests {
         let history = |process: Node| {
             let mut history = Fixture::new(2, "CK9");
             history.sets_node(1, process).notices(1, &started);
-            history.sets_node(0, reader.clone()).reports_member(0, MemberChange::Up, 2, 0);
+            history.sets_node(0, reader.clone()).reports(0, Up, 2);
             history
         };
 

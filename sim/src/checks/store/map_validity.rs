@@ -123,7 +123,7 @@ impl Check<CheckContext<'_>> for MapValidity {
 
 #[cfg(test)]
 mod tests {
-    use bruit_core::{Command, Event, NodeId, Notice, Time, Write};
+    use bruit_core::{Answer, Command, Event, NodeId, Notice, Time, Version, Write};
 
     use crate::checks::fixture::{Fixture, config, node};
     use crate::kernel::payload::payload;
@@ -134,7 +134,7 @@ mod tests {
         let mut node_state = node(1, 1, config());
         for (serial, key) in (1..).zip(keys) {
             let write = Command::Write(vec![Write::put(*key, payload(NodeId(1), serial, 30))]);
-            history.writes(0, &write);
+            history.receives_command(0, &write).answers(0, Ok(Answer::Written(Version::default())));
             node_state.handle(Event::Command(write), Time::ZERO);
         }
         (history, node_state)
@@ -143,13 +143,10 @@ mod tests {
     #[test]
     fn value_never_written_under_the_key_is_detected() {
         for value in [vec![7; 30], payload(NodeId(1), 1, 30)] {
-            let (mut history, mut node_state) = written(&["k"]);
-            history.sets_node(0, node_state.clone()).notices(0, &Notice::StoreChanged).assert_passes();
-            node_state.handle(Event::Command(Command::Write(vec![Write::put("l", value)])), Time::ZERO);
-            history
-                .sets_node(0, node_state)
-                .notices(0, &Notice::StoreChanged)
-                .assert_violation("never wrote the value of l");
+            let (mut history, node_state) = written(&["k"]);
+            history.sets_node(0, node_state).notices(0, &Notice::StoreChanged).assert_passes();
+            history.executes(0, Command::Write(vec![Write::put("l", value)]));
+            history.notices(0, &Notice::StoreChanged).assert_violation("never wrote the value of l");
         }
     }
 

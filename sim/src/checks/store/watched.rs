@@ -91,26 +91,17 @@ impl Check<CheckContext<'_>> for Watched {
 
 #[cfg(test)]
 mod tests {
-    use bruit_core::{Command, Event, Notice, Time, Write};
+    use bruit_core::{Command, Notice, Write};
 
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::fixture::Fixture;
 
     #[test]
     fn map_change_without_a_notice_is_detected() {
-        let write = |key: &str| Event::Command(Command::Write(vec![Write::put(key, "v")]));
-        for is_notified in [true, false] {
-            let mut history = Fixture::new(1, "CK3");
-            let mut node_state = node(1, 1, config());
-            node_state.handle(write("k"), Time::ZERO);
-            history.sets_node(0, node_state.clone()).notices(0, &Notice::StoreChanged);
-            node_state.handle(write("l"), Time::ZERO);
-            history.sets_node(0, node_state);
-
-            if is_notified {
-                history.notices(0, &Notice::StoreChanged).ends().assert_passes();
-            } else {
-                history.ends().assert_violation("no change notice for l");
-            }
+        let write = |key: &str| Command::Write(vec![Write::put(key, "v")]);
+        let mut history = Fixture::new(1, "CK3");
+        for key in ["k", "l"] {
+            history.executes(0, write(key)).notices(0, &Notice::StoreChanged).ends().assert_passes();
         }
+        history.executes(0, write("m")).ends().assert_violation("no change notice for m");
     }
 }
