@@ -3,7 +3,7 @@
 use core::cell::Cell;
 use core::time::Duration;
 
-use bruit_core::{Config, Hearsay, Member, MemberChange, Node, NodeId, Notice, Time};
+use bruit_core::{Config, Hearsay, Member, MemberChange, MemberState, Node, NodeId, Notice, Time};
 
 use super::audit::Audit;
 use super::bounds::Bounds;
@@ -49,6 +49,11 @@ impl CheckContext<'_> {
     /// Creates a violation of the current check at one process.
     pub(super) fn violation(&self, node: Index, text: impl Into<String>) -> Violation {
         self.cluster_violation(text).at_node(node)
+    }
+
+    /// Returns a violation of the current check at one process, as an error.
+    pub(super) fn fail<T>(&self, node: Index, text: impl Into<String>) -> Result<T, Violation> {
+        Err(self.violation(node, text))
     }
 
     /// Reports a violation of a timed clause, after which a graded run continues.
@@ -131,9 +136,20 @@ impl CheckContext<'_> {
         self.nodes.node(index)
     }
 
+    /// Returns whether a process has joined and is up, and its node has not stopped. Only such a process
+    /// updates its view.
+    pub(super) fn runs(&self, index: Index) -> bool {
+        self.world.joined(index).is_some() && self.nodes.is_member(index)
+    }
+
+    /// Returns whether `observer` considers this member alive or suspected.
+    pub(super) fn considers_live(&self, observer: Index, id: NodeId) -> bool {
+        self.nodes.view(observer, id).is_some_and(MemberState::is_live)
+    }
+
     /// Returns the time by which broadcast traffic must stop, if nothing has happened since `stable_since`.
     pub(super) fn broadcast_idle_deadline(&self, stable_since: Time) -> Time {
-        match self.messages.last_activity() {
+        match self.messages.last_activity {
             Some(last) => last.max(stable_since) + self.bounds.broadcast.quiet + self.transfer(),
             None => Time::ZERO,
         }
@@ -142,7 +158,7 @@ impl CheckContext<'_> {
     /// Returns the time that all payloads of the run may take to reach all members.
     pub(super) fn transfer(&self) -> Duration {
         let members = u32::try_from(self.nodes.len()).unwrap_or(u32::MAX);
-        self.bounds.broadcast.transfer(self.messages.bytes(), members)
+        self.bounds.broadcast.transfer(self.messages.bytes, members)
     }
 }
 
@@ -197,7 +213,7 @@ impl CheckContext<'_> {
     }
 
     pub(super) fn veto(&self, observer: Index, id: NodeId) -> Option<Exemption> {
-        Exemption::Veto.when(self.world.has_hidden(observer, id))
+        Exemption::Veto.when(self.world.admissions.has_hidden(observer, id))
     }
 
     pub(super) fn tiny_limits(&self, node: Index) -> Option<Exemption> {

@@ -19,7 +19,8 @@ pub(super) use progress::LockProgress;
 pub(super) use stop::TimeToStop;
 pub(super) use tokens::{TokenHistory, Tokens, record_token};
 
-use bruit_core::{ElectionMode, Life};
+use bruit_core::quorum::{Roster, RosterChange};
+use bruit_core::{Command, ElectionMode, Life};
 
 use super::Exemption;
 use super::context::CheckContext;
@@ -62,6 +63,39 @@ pub(super) fn token(index: Index, cx: &CheckContext<'_>) -> Option<u64> {
 /// Returns the generation of a process's roster. Releases without generations report `Life::UNKNOWN`.
 pub(super) fn generation_of(index: Index, cx: &CheckContext<'_>) -> Life {
     cx.node(index).map_or(Life::UNKNOWN, |node| node.quorum().life())
+}
+
+/// Returns the roster that a command forces.
+pub(super) const fn forced_roster(command: &Command) -> Option<&Roster> {
+    match command {
+        Command::ChangeRoster(RosterChange::Force(roster))
+        | Command::ChangeRosterChecked(RosterChange::Force(roster)) => Some(roster),
+        _ => None,
+    }
+}
+
+/// Returns whether a command changes the candidates or the roster.
+const fn changes_candidates(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::SetPriority(_)
+            | Command::Resign
+            | Command::Stand
+            | Command::ChangeRoster(_)
+            | Command::ChangeRosterChecked(_)
+            | Command::Administer(_)
+    )
+}
+
+/// Returns the requester and the name of a request for a lock.
+const fn lock_request<'a>(event: &Happening<'a>) -> Option<(Index, &'a String)> {
+    let Happening::Command { node, command } = *event else { return None };
+    match command {
+        Command::Lock(name) | Command::LockAsStandby(name) | Command::LockFor { name, .. } => {
+            Some((node, name))
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]

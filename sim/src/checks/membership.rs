@@ -18,6 +18,7 @@ mod refutation;
 mod resurrection;
 mod stability;
 mod stopping;
+mod suspicions;
 
 pub(super) use accuracy::Accuracy;
 pub(super) use agreement::Agreement;

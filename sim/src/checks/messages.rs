@@ -50,11 +50,12 @@ pub(crate) struct Receiver {
     /// The latest delivery from each origin in the current boot.
     latest: BTreeMap<NodeId, MessageId>,
     /// The latest message that this process has sent in any boot.
-    last_sent: Option<MessageId>,
+    pub(crate) last_sent: Option<MessageId>,
     /// The start of the current boot, if that boot restored its record of deliveries from disk.
-    restored_at: Option<Time>,
-    /// Whether the process has booted with a missing or stale disk since it last sent a message.
-    lost_disk: bool,
+    pub(crate) restored_at: Option<Time>,
+    /// Whether the process has booted with a missing or stale disk since it last sent a message. If
+    /// so, it does not know its earlier epochs.
+    pub(crate) has_lost_disk: bool,
 }
 
 impl Receiver {
@@ -89,32 +90,12 @@ impl Receiver {
         self.latest.get(&origin).copied()
     }
 
-    /// Returns the start of the current boot, if that boot remembers deliveries of earlier boots.
-    pub(crate) const fn restored_at(&self) -> Option<Time> {
-        self.restored_at
-    }
-
-    /// Returns whether the process has booted with a missing or stale disk since it last sent a message. If
-    /// so, it does not know its earlier epochs.
-    pub(crate) const fn has_lost_disk(&self) -> bool {
-        self.lost_disk
-    }
-
     /// Begins a new boot.
     fn restart(&mut self, at: Time, memory: Memory, persist: PersistSeen) {
         let kept = match (persist, memory) {
             (PersistSeen::BeforeDelivery, Memory::Disk) => self.log.len(),
             (PersistSeen::Every(_), Memory::Disk) => self.durable,
-            (PersistSeen::Never, _)
-            | (
-                _,
-                Memory::StaleDisk
-                | Memory::SavedDisk
-                | Memory::Amnesia
-                | Memory::AmnesiaClockBack
-                | Memory::Snapshot
-                | Memory::ForeignDisk,
-            ) => 0,
+            _ => 0,
         };
 
         self.log.truncate(kept);
@@ -131,7 +112,7 @@ impl Receiver {
         let restored_at = persist != PersistSeen::Never
             && matches!(memory, Memory::Disk | Memory::StaleDisk | Memory::SavedDisk);
         self.restored_at = restored_at.then_some(at);
-        self.lost_disk |= memory != Memory::Disk;
+        self.has_lost_disk |= memory != Memory::Disk;
     }
 }
 
@@ -148,8 +129,10 @@ pub(crate) struct Messages {
     /// The broadcast command that each process is handling, with the message id once the message is delivered
     /// locally.
     pending_broadcast: BTreeMap<Index, (Broadcast, Option<MessageId>)>,
-    last_activity: Option<Time>,
-    bytes: u64,
+    /// When a message was last accepted, or the store was last written.
+    pub(crate) last_activity: Option<Time>,
+    /// The bytes of all payloads that were accepted.
+    pub(crate) bytes: u64,
     /// The version of each process's member map.
     maps: BTreeMap<Index, Version>,
 }
@@ -181,24 +164,9 @@ impl Messages {
         &self.receivers[node.get()]
     }
 
-    /// Returns when a message was last accepted, or the store was last written.
-    pub(crate) const fn last_activity(&self) -> Option<Time> {
-        self.last_activity
-    }
-
-    /// Returns the bytes of all payloads that were accepted.
-    pub(crate) const fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
     /// Returns the broadcast command that a process is handling, with the message id once it is known.
     pub(crate) fn pending_broadcast(&self, node: Index) -> Option<&(Broadcast, Option<MessageId>)> {
         self.pending_broadcast.get(&node)
-    }
-
-    /// Returns the latest message that a process has sent in any boot.
-    pub(crate) fn last_sent(&self, node: Index) -> Option<MessageId> {
-        self.receivers[node.get()].last_sent
     }
 
     /// Returns whether the current boot of a process sent this message.
@@ -229,12 +197,10 @@ impl Messages {
     pub(crate) fn before(&mut self, at: Time, event: &Happening<'_>, nodes: &dyn Nodes) {
         match *event {
             Happening::Started { node } => self.begin(node, at),
-            Happening::Cloned { node, id } => {
+            Happening::Cloned { node, .. } => {
                 self.begin(node, at);
-                if nodes.has_begun(node)
-                    && let Some(saved) = self.saved.get(&id)
-                {
-                    self.receivers[node.get()] = saved.clone();
+                if nodes.has_begun(node) {
+                    self.resume(node, nodes);
                 }
             }
             Happening::Restarted { node, memory: Memory::Snapshot } => {
@@ -302,7 +268,7 @@ impl Messages {
                 {
                     let sender = &mut self.receivers[node.get()];
                     sender.last_sent = Some(*id);
-                    sender.lost_disk = false;
+                    sender.has_lost_disk = false;
                 }
             }
             Happening::Notice { node, notice: Notice::Delivered { id, .. } } => {
@@ -365,8 +331,7 @@ impl Messages {
 
 fn audience(id: MessageId, by: Index, nodes: &dyn Nodes) -> Vec<Index> {
     let knows_origin = |index: &Index| {
-        let state = nodes.view(*index, id.origin);
-        let alive = matches!(state, Some(MemberState::Alive | MemberState::Suspect));
+        let alive = nodes.view(*index, id.origin).is_some_and(MemberState::is_live);
         *index == by || alive && nodes.epoch(*index, id.origin).is_some_and(|epoch| epoch >= id.epoch)
     };
     (0..nodes.len()).map(Index::new).filter(|index| nodes.is_member(*index)).filter(knows_origin).collect()

@@ -311,70 +311,40 @@ fn describe_register_result(result: &Result<RegisterResponse, RegisterError>) ->
 }
 
 fn describe_command(command: &Command) -> String {
-    if let Command::Register(request) = command {
-        return describe_register_request(request);
-    }
-    if let Command::Broadcast(broadcast) = command {
-        return format!("broadcast{}", describe_payload(&broadcast.topic, &broadcast.payload));
-    }
+    let describe_write = |write: &Write| match &write.value {
+        Some(value) => format!(" {}{}", write.key, describe_payload("", value)),
+        None => format!(" {} deleted", write.key),
+    };
 
-    if let Command::Write(writes) | Command::Kv(writes) = command {
-        let describe = |write: &Write| match &write.value {
-            Some(value) => format!(" {}{}", write.key, describe_payload("", value)),
-            None => format!(" {} deleted", write.key),
-        };
-        let label = if matches!(command, Command::Kv(_)) { "KV write" } else { "write" };
-        return format!("{label}{}", writes.iter().map(describe).collect::<String>());
+    match command {
+        Command::Register(request) => describe_register_request(request),
+        Command::Broadcast(broadcast) => {
+            format!("broadcast{}", describe_payload(&broadcast.topic, &broadcast.payload))
+        }
+        Command::Write(writes) => format!("write{}", writes.iter().map(describe_write).collect::<String>()),
+        Command::Kv(writes) => format!("KV write{}", writes.iter().map(describe_write).collect::<String>()),
+        Command::Leave { within } => format!("leave within {}", crate::span::print(*within)),
+        Command::Query(query) => format!("query {:?}{}", query.name, describe_payload("", &query.payload)),
+        Command::QueryTo { members, query } => {
+            let members = members.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+            format!("query {:?} to {members}{}", query.name, describe_payload("", &query.payload))
+        }
+        Command::Respond { query, .. } => format!("respond to {query}"),
+        Command::Lock(name) => format!("lock {name:?}"),
+        Command::LockFor { name, ttl } => format!("lock {name:?} with a TTL of {ttl:?}"),
+        Command::LockAsStandby(name) => format!("lock {name:?} as a standby"),
+        Command::Unlock(name) => format!("unlock {name:?}"),
+        Command::OpenShards(set) => {
+            format!("open {} shards of {:?}, with weight {}", set.count, set.name, set.weight)
+        }
+        Command::Request(request) => {
+            format!("request to {:?}{}", request.set, describe_payload("", &request.payload))
+        }
+        Command::AnswerRequest { id, .. } => format!("reply to request {id}"),
+        Command::ReleaseShard { set, shard, .. } => format!("release shard {shard} of {set:?}"),
+        Command::NameVoters(_) => "name the voters".to_owned(),
+        _ => format!("{command:?}"),
     }
-
-    if let Command::Leave { within } = command {
-        return format!("leave within {}", crate::span::print(*within));
-    }
-
-    if let Command::Query(query) = command {
-        return format!("query {:?}{}", query.name, describe_payload("", &query.payload));
-    }
-    if let Command::QueryTo { members, query } = command {
-        let members: Vec<String> = members.iter().map(ToString::to_string).collect();
-        return format!(
-            "query {:?} to {}{}",
-            query.name,
-            members.join(" "),
-            describe_payload("", &query.payload)
-        );
-    }
-    if let Command::Respond { query, .. } = command {
-        return format!("respond to {query}");
-    }
-
-    if let Command::LockFor { name, ttl } = command {
-        return format!("lock {name:?} with a TTL of {ttl:?}");
-    }
-    if let Command::LockAsStandby(name) = command {
-        return format!("lock {name:?} as a standby");
-    }
-    if let Command::OpenShards(set) = command {
-        return format!("open {} shards of {:?}, with weight {}", set.count, set.name, set.weight);
-    }
-    if let Command::Request(request) = command {
-        return format!("request to {:?}{}", request.set, describe_payload("", &request.payload));
-    }
-    if let Command::AnswerRequest { id, .. } = command {
-        return format!("reply to request {id}");
-    }
-    if let Command::ReleaseShard { set, shard, .. } = command {
-        return format!("release shard {shard} of {set:?}");
-    }
-
-    if let Command::NameVoters(_) = command {
-        return "name the voters".to_owned();
-    }
-    if let Command::Lock(name) | Command::Unlock(name) = command {
-        let verb = if matches!(command, Command::Lock(_)) { "lock" } else { "unlock" };
-        return format!("{verb} {name:?}");
-    }
-
-    format!("{command:?}")
 }
 
 fn describe_change(change: MemberChange, member: &Member<'_>) -> String {

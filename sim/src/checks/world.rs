@@ -62,23 +62,19 @@ impl History {
 }
 
 /// Tracks the last time that the loss rate exceeded a limit. `until` is `Time::MAX` while it does.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct LossHistory {
     limit_ppm: u32,
-    until: Option<Time>,
+    until: Time,
 }
 
 impl LossHistory {
     fn measure(&mut self, at: Time, loss_ppm: u32) {
         if loss_ppm > self.limit_ppm {
-            self.until = Some(Time::MAX);
-        } else if self.until == Some(Time::MAX) {
-            self.until = Some(at);
+            self.until = Time::MAX;
+        } else if self.until == Time::MAX {
+            self.until = at;
         }
-    }
-
-    fn until(self) -> Time {
-        self.until.unwrap_or(Time::ZERO)
     }
 }
 
@@ -88,13 +84,13 @@ impl LossHistory {
 const TOLERATED_LOSS_PPM: u32 = 100_000;
 
 /// The histories of all processes, updated at every trace event.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct World {
     histories: Vec<History>,
     by_id: BTreeMap<NodeId, Vec<Index>>,
     /// The ids for which a process has resumed from a snapshot.
     resumed_ids: BTreeSet<NodeId>,
-    admissions: Admissions,
+    pub(super) admissions: Admissions,
     pub(crate) forgeries: Forgeries,
     /// For each pair of processes, the time until which they were partitioned, or `Time::MAX` while they are.
     /// The greater index selects the row. A row ends after its last pair that was ever partitioned.
@@ -112,8 +108,8 @@ pub(crate) struct World {
     above_tolerated_loss: LossHistory,
     /// The history of the process that is handling a join command, from before that command.
     before_join: Option<History>,
-    /// When `RemovePeer` was last issued for each id.
-    removals: BTreeMap<NodeId, Time>,
+    /// The ids for which `RemovePeer` was issued.
+    removals: BTreeSet<NodeId>,
     /// For each process that has changed its address, the senders that have reached it since then. A sender
     /// is removed when its own address changes.
     reached: BTreeMap<Index, BTreeSet<Index>>,
@@ -134,31 +130,13 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(round_trip: Duration, declared_loss_ppm: u32) -> Self {
-        let loss = |limit_ppm| LossHistory { limit_ppm, until: None };
+        let loss = |limit_ppm| LossHistory { limit_ppm, until: Time::ZERO };
         Self {
-            histories: Vec::new(),
-            by_id: BTreeMap::new(),
-            resumed_ids: BTreeSet::new(),
-            admissions: Admissions::default(),
-            forgeries: Forgeries::default(),
-            partitioned_until: Vec::new(),
-            partition_count: 0,
-            was_partitioned: false,
-            has_disjoint_networks: false,
-            changed: Time::ZERO,
             above_declared_loss: loss(declared_loss_ppm),
             above_tolerated_loss: loss(declared_loss_ppm.max(TOLERATED_LOSS_PPM)),
-            before_join: None,
-            removals: BTreeMap::new(),
-            reached: BTreeMap::new(),
-            one_way_links: Vec::new(),
-            moved_at: BTreeMap::new(),
-            changes: Changes::default(),
-            delays: DelayHistory::default(),
-            voters: VoterHistory::default(),
             any_loss: loss(0),
-            limited: BTreeSet::new(),
             round_trip,
+            ..Self::default()
         }
     }
 
@@ -334,7 +312,7 @@ impl World {
                 self.histories[node.get()].left.get_or_insert(at);
             }
             Command::RemovePeer(id) => {
-                self.removals.insert(*id, at);
+                self.removals.insert(*id);
                 // Treat the removal as a fault. A process stops when it learns of its removal, unless it
                 // already has a newer incarnation.
                 for node in self.processes(*id).to_vec() {
@@ -489,7 +467,7 @@ impl World {
 
     /// Returns whether an operator has removed the member with this id.
     pub(crate) fn is_removed(&self, id: NodeId) -> bool {
-        self.removals.contains_key(&id)
+        self.removals.contains(&id)
     }
 
     pub(crate) fn id(&self, node: Index) -> NodeId {
@@ -505,8 +483,7 @@ impl World {
 
     /// Returns when a process claimed its id and became a member, or `None` if it is not up.
     pub(crate) fn joined(&self, node: Index) -> Option<Time> {
-        let history = &self.histories[node.get()];
-        if self.is_up(node) { history.joined } else { None }
+        self.histories[node.get()].joined.filter(|_| self.is_up(node))
     }
 
     /// Returns the time from which a process must receive broadcasts (rule C4). That is when it first reached
@@ -544,11 +521,7 @@ impl World {
     /// pause, a move, a duplicate, or loss above the declared rate. Returns `None` while such a disturbance
     /// lasts.
     pub(crate) fn undisturbed(&self, a: Index, b: Index) -> Option<Time> {
-        Some(
-            self.fault_free_since(a, b, self.above_declared_loss)?
-                .max(self.unique_since(a)?)
-                .max(self.unique_since(b)?),
-        )
+        self.unique_and_fault_free_since(a, b, self.above_declared_loss)
     }
 
     /// Like [`undisturbed`](Self::undisturbed), for two processes that may have the same id.
@@ -559,22 +532,20 @@ impl World {
     /// Like [`undisturbed`](Self::undisturbed), but allows up to 10 % loss, which must not cause a lasting
     /// suspicion.
     pub(crate) fn in_reach(&self, a: Index, b: Index) -> Option<Time> {
-        Some(
-            self.fault_free_since(a, b, self.above_tolerated_loss)?
-                .max(self.unique_since(a)?)
-                .max(self.unique_since(b)?),
-        )
+        self.unique_and_fault_free_since(a, b, self.above_tolerated_loss)
     }
 
     /// Like [`undisturbed`](Self::undisturbed), but allows no loss and any round-trip time.
     pub(crate) fn lossless(&self, a: Index, b: Index) -> Option<Time> {
-        Some(
-            self.fault_free_since(a, b, self.any_loss)?.max(self.unique_since(a)?).max(self.unique_since(b)?),
-        )
+        self.unique_and_fault_free_since(a, b, self.any_loss)
+    }
+
+    fn unique_and_fault_free_since(&self, a: Index, b: Index, loss: LossHistory) -> Option<Time> {
+        Some(self.fault_free_since(a, b, loss)?.max(self.unique_since(a)?).max(self.unique_since(b)?))
     }
 
     fn fault_free_since(&self, a: Index, b: Index, loss: LossHistory) -> Option<Time> {
-        let mut since = self.partitioned_until(a, b).max(loss.until());
+        let mut since = self.partitioned_until(a, b).max(loss.until);
         for node in [a, b] {
             let history = &self.histories[node.get()];
             if !history.is_active() || history.paused || self.limited.contains(&node) {
@@ -612,7 +583,7 @@ impl World {
     /// process is paused or has a CPU or bandwidth limit, or the loss exceeds the declared rate. A cluster
     /// can be stable during a lasting partition.
     pub(crate) fn stable_since(&self) -> Option<Time> {
-        let disturbed = self.above_declared_loss.until == Some(Time::MAX)
+        let disturbed = self.above_declared_loss.until == Time::MAX
             || self.histories.iter().any(|history| history.paused);
         (!disturbed && !self.has_limits()).then_some(self.changed)
     }
@@ -643,17 +614,6 @@ impl World {
     /// that its original took after the snapshot.
     pub(crate) fn has_resumed_snapshot(&self, id: NodeId) -> bool {
         self.resumed_ids.contains(&id)
-    }
-
-    /// Returns whether the application of `observer` has vetoed this member.
-    pub(crate) fn has_vetoed(&self, observer: Index, id: NodeId) -> bool {
-        self.admissions.has_vetoed(observer, id)
-    }
-
-    /// Returns whether the application of `observer` has vetoed this member or was asked to admit it. The
-    /// member's broadcasts may then be neither delivered nor reported as lost.
-    pub(crate) fn has_hidden(&self, observer: Index, id: NodeId) -> bool {
-        self.admissions.has_hidden(observer, id)
     }
 
     /// Groups the joined processes into sides, which are fully connected internally and partitioned from each

@@ -3,7 +3,7 @@
 //! time the cluster is quiescent (rules C1, C3, C4).
 
 use bruit_core::{
-    MemberState, MessageId, NodeId, Time,
+    MessageId, Time,
     broadcast::{History, Order},
 };
 use std::collections::BTreeSet;
@@ -90,8 +90,7 @@ impl CachedMessage<'_> {
         cx.duplicate(origin)
             .or(cx.veto(node, origin))
             .or(Exemption::JoinTolerance.when(may_skip))
-            .or(Exemption::EarlierBoot
-                .when(receiver.restored_at().is_some_and(|since| self.sent.at <= since)))
+            .or(Exemption::EarlierBoot.when(receiver.restored_at.is_some_and(|since| self.sent.at <= since)))
             .or(Exemption::ClosedEpoch.when(is_closed))
             .or(Exemption::LaterEpoch.when(cx.config.broadcast.order == Order::Origin && has_later_epoch))
     }
@@ -125,15 +124,14 @@ impl Check<CheckContext<'_>> for Delivery {
 
         for side in sides {
             let side: Vec<Index> = side.into_iter().filter(|node| cx.nodes.is_member(*node)).collect();
-            for (id, sent) in cx.messages.iter().filter(|(_, sent)| is_due(sent.at)) {
-                let sees_whole_side = |node: &Index| {
-                    let alive = |other: &Index| shows_alive(*node, cx.world.id(*other), cx);
-                    side.iter().all(alive)
-                };
-                if !side.iter().all(sees_whole_side) {
-                    continue;
-                }
 
+            // Trust the views here, because the agreement check (CM7) verifies them.
+            let sees = |node: Index, id| cx.world.id(node) == id || cx.considers_live(node, id);
+            if !side.iter().all(|node| side.iter().all(|other| sees(*node, cx.world.id(*other)))) {
+                continue;
+            }
+
+            for (id, sent) in cx.messages.iter().filter(|(_, sent)| is_due(sent.at)) {
                 let is_holder = |node: &Index| {
                     cx.messages.receiver(*node).delivery_count(id) > 0 && cx.nodes.caches(*node, id)
                 };
@@ -148,12 +146,6 @@ impl Check<CheckContext<'_>> for Delivery {
         }
         Ok(())
     }
-}
-
-/// Returns whether `node` considers this member alive. The agreement check (CM7) verifies that view.
-fn shows_alive(node: Index, id: NodeId, cx: &CheckContext<'_>) -> bool {
-    cx.world.id(node) == id
-        || matches!(cx.nodes.view(node, id), Some(MemberState::Alive | MemberState::Suspect))
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 //! `Lost`, or still being requested.
 
 use bruit_core::{
-    MemberState, MessageId, NodeId, Notice, Time,
+    MessageId, NodeId, Notice, Time,
     broadcast::{Mark, Order},
 };
 
@@ -97,7 +97,7 @@ impl Gaps {
     fn could_serve(node: Index, other: Index, id: MessageId, cx: &CheckContext<'_>) -> bool {
         let polls_all = usize::from(cx.config.broadcast.lost_peers) >= cx.nodes.len();
         // Trust the node's view here, because the agreement check (CM7) verifies it.
-        let is_seen = cx.nodes.view(node, cx.world.id(other)).is_some_and(MemberState::is_live);
+        let is_seen = cx.considers_live(node, cx.world.id(other));
         if node == other || !polls_all || !is_seen || !cx.nodes.caches(other, id) {
             return false;
         }
@@ -172,7 +172,7 @@ fn may_skip(node: Index, id: MessageId, cx: &CheckContext<'_>) -> bool {
     // A query takes a sequence number, but is never delivered as a message.
     let Some(sent) = cx.messages.get(id).map(|sent| sent.at) else { return cx.messages.is_query(id) };
     let predates = cx.world.entered_cluster(node).is_some_and(|since| sent <= since + JOIN_TOLERANCE);
-    let is_restored = cx.messages.receiver(node).restored_at().is_some_and(|since| sent <= since);
+    let is_restored = cx.messages.receiver(node).restored_at.is_some_and(|since| sent <= since);
     cx.is_excused(Exemption::JoinTolerance.when(predates).or(Exemption::EarlierBoot.when(is_restored)))
 }
 

@@ -51,11 +51,11 @@ impl Integrity {
     fn check_message_id(node: Index, id: MessageId, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let origin = cx.world.id(node);
         let reused = cx.messages.get(id).is_some_and(|sent| sent.contents.len() > 1);
-        let in_order = match cx.messages.last_sent(node) {
+        let in_order = match cx.messages.receiver(node).last_sent {
             Some(last) if last.epoch == id.epoch => id.seq == last.seq + 1,
             Some(last) if last.epoch > id.epoch => {
                 let is_from_current_boot = cx.messages.is_from_current_boot(node, last);
-                let lost_epoch = Exemption::LostEpoch.when(cx.messages.receiver(node).has_lost_disk());
+                let lost_epoch = Exemption::LostEpoch.when(cx.messages.receiver(node).has_lost_disk);
                 id.seq == 1 && !is_from_current_boot && cx.is_excused(lost_epoch)
             }
             _ => id.seq == 1,
@@ -64,7 +64,8 @@ impl Integrity {
             return Ok(());
         }
 
-        let before = cx.messages.last_sent(node).map_or("nothing".to_owned(), |last| last.to_string());
+        let before =
+            cx.messages.receiver(node).last_sent.map_or("nothing".to_owned(), |last| last.to_string());
         Err(cx.violation(node, format!("sent {id} after {before}")))
     }
 }

@@ -23,7 +23,7 @@ impl Check<CheckContext<'_>> for Once {
             return Ok(());
         }
 
-        let boot = match receiver.restored_at() {
+        let boot = match receiver.restored_at {
             Some(since) => format!("which its boot at {since} should remember"),
             None => format!("in the same boot since {}", receiver.since),
         };

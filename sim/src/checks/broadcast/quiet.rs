@@ -25,7 +25,7 @@ pub(in crate::checks) fn unexpected_when_idle(bytes: &[u8], config: &Config) -> 
 impl Check<CheckContext<'_>> for Quiet {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Happening::Sent { from, bytes, port: BRUIT_PORT, .. } = *event else { return Ok(()) };
-        let (Some(last), Some(stable_since)) = (cx.messages.last_activity(), cx.world.stable_since()) else {
+        let (Some(last), Some(stable_since)) = (cx.messages.last_activity, cx.world.stable_since()) else {
             return Ok(());
         };
         if cx.broadcast_idle_deadline(stable_since) > cx.at {

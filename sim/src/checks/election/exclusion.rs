@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use bruit_core::quorum::RosterChange;
-use bruit_core::{Command, Time};
+use bruit_core::Time;
 
-use super::token;
+use super::{forced_roster, token};
 use crate::base::Index;
 use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
@@ -26,13 +25,7 @@ pub(crate) struct Exclusion {
 impl Exclusion {
     fn track_forced_rosters(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) {
         match event {
-            Happening::Command { command, .. } => {
-                self.is_forcing = matches!(
-                    command,
-                    Command::ChangeRoster(RosterChange::Force(_))
-                        | Command::ChangeRosterChecked(RosterChange::Force(_))
-                );
-            }
+            Happening::Command { command, .. } => self.is_forcing = forced_roster(command).is_some(),
             Happening::Answered { answer: Ok(_), .. } if self.is_forcing => self.diverged = Some(cx.at),
             Happening::Handled { .. } if self.diverged.is_some() && !rosters_agree(cx) => {
                 self.diverged = Some(cx.at);
@@ -77,22 +70,18 @@ impl Check<CheckContext<'_>> for Exclusion {
             cx.is_excused(Exemption::OldReleaseLeader.when(has_forced && is_old))
         };
 
-        let others = self
-            .leaders
-            .iter()
-            .filter(|other| **other != node && !in_different_generations(node, **other, cx));
-        match others
-            .filter_map(|other| Some((*other, token(*other, cx)?)))
-            .find(|(other, _)| !is_excused(*other))
-        {
-            Some((other, token)) => {
+        for other in self.leaders.iter().copied().filter(|other| *other != node) {
+            if let Some(token) = token(other, cx)
+                && !in_different_generations(node, other, cx)
+                && !is_excused(other)
+            {
                 let text = format!(
                     "two leaders: this member leads with token {own_token}, and {other} with token {token}"
                 );
-                Err(cx.violation(node, text))
+                return cx.fail(node, text);
             }
-            None => Ok(()),
         }
+        Ok(())
     }
 }
 
@@ -100,11 +89,11 @@ impl Check<CheckContext<'_>> for Exclusion {
 mod tests {
     use core::time::Duration;
 
-    use bruit_core::quorum::Roster;
-    use bruit_core::{Answer, Rejected};
+    use bruit_core::quorum::{Roster, RosterChange};
+    use bruit_core::{Answer, Command, Rejected};
 
     use super::super::fixture::leader;
-    use super::*;
+
     use crate::checks::fixture::Fixture;
 
     /// Returns a history in which a second process has a lease this many seconds after the first.

@@ -81,14 +81,12 @@ impl Handover {
 
 impl Check<CheckContext<'_>> for Handover {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if let Some((node, name)) = super::lock_request(event) {
+            self.on_request(node, name, cx);
+        }
+
         match *event {
             Happening::Command { node, command: Command::Resign } => self.on_resign(node, cx),
-            Happening::Command {
-                node,
-                command: Command::Lock(name) | Command::LockAsStandby(name) | Command::LockFor { name, .. },
-            } => {
-                self.on_request(node, name, cx);
-            }
             Happening::Notice { notice: Notice::Lock { name, state: LockState::Held { .. } }, .. } => {
                 self.waiting.retain(|(_, waited_for), _| waited_for != name);
             }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
 use bruit_core::shards::ShardChange;
-use bruit_core::{Command, ElectionMode, Node, NodeId, Notice, Time};
+use bruit_core::{ElectionMode, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
 use crate::checks::Exemption;
@@ -163,16 +163,9 @@ impl Check<CheckContext<'_>> for Leaders {
                     return Err(cx.violation(node, text));
                 }
             }
-            Happening::Command {
-                command:
-                    Command::SetPriority(_)
-                    | Command::Resign
-                    | Command::Stand
-                    | Command::ChangeRoster(_)
-                    | Command::ChangeRosterChecked(_)
-                    | Command::Administer(_),
-                ..
-            } => self.changed_at = cx.at,
+            Happening::Command { command, .. } if super::changes_candidates(command) => {
+                self.changed_at = cx.at
+            }
             Happening::Notice { node, notice: Notice::Roster { .. } } if may_remove_votes(node, cx) => {
                 self.changed_at = cx.at;
             }

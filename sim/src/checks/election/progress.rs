@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
-use bruit_core::{Command, Notice, Time};
+use bruit_core::{Notice, Time};
 
 use super::leaders::Leaders;
 use super::locks::{fenced_lock, token};
@@ -103,13 +103,11 @@ impl Check<CheckContext<'_>> for LockProgress {
             if is_violation { Err(cx.violation(node, text)) } else { Ok(()) }
         };
 
+        if let Some((node, name)) = super::lock_request(event) {
+            self.requested.insert((name.clone(), node), cx.at);
+        }
+
         match *event {
-            Happening::Command {
-                node,
-                command: Command::Lock(name) | Command::LockAsStandby(name) | Command::LockFor { name, .. },
-            } => {
-                self.requested.insert((name.clone(), node), cx.at);
-            }
             Happening::Notice { notice: Notice::Lock { name, state: LockState::Held { .. } }, .. } => {
                 self.used.insert(name.to_string(), cx.at);
             }

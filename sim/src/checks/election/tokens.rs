@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use bruit_core::election::Leadership;
-use bruit_core::quorum::RosterChange;
-use bruit_core::{Command, Life, Notice, Time};
+use bruit_core::{Life, Notice, Time};
 
 use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
@@ -53,12 +52,9 @@ pub(crate) struct Tokens {
 impl Check<CheckContext<'_>> for Tokens {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
-            Happening::Command {
-                command:
-                    Command::ChangeRoster(RosterChange::Force(_))
-                    | Command::ChangeRosterChecked(RosterChange::Force(_)),
-                ..
-            } => self.has_forced_roster = true,
+            Happening::Command { command, .. } => {
+                self.has_forced_roster |= super::forced_roster(command).is_some()
+            }
             Happening::Notice { node, notice: Notice::Leadership(Leadership::Leading { token }) } => {
                 let generation = super::generation_of(node, cx);
                 let exemption =

@@ -6,7 +6,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::kv::{Change, Cursor, Keys};
-use bruit_core::{Answer, Command, Expect, Notice, Version, Write};
+use bruit_core::{Answer, Command, Expect, Node, Notice, Version, Write};
 
 use crate::base::{Index, hash_bytes};
 use crate::checks::context::CheckContext;
@@ -157,17 +157,13 @@ impl Check<CheckContext<'_>> for LastWrite {
     }
 
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        for node in self.readers.keys().copied().filter(|node| cx.nodes.is_member(*node)) {
-            if let Some(kv) = cx.node(node).map(bruit_core::Node::kv).filter(|kv| kv.is_kept()) {
-                self.check_values_retained(node, kv, cx)?;
-            }
+        let kv_of = |node| cx.node(node).map(Node::kv).filter(|kv| kv.is_kept() && cx.nodes.is_member(node));
+        for (node, kv) in self.readers.keys().filter_map(|node| Some((*node, kv_of(*node)?))) {
+            self.check_values_retained(node, kv, cx)?;
         }
 
-        for (node, keys) in self.written.iter().filter(|(node, _)| cx.nodes.is_member(**node)) {
-            let Some(kv) = cx.node(*node).map(bruit_core::Node::kv).filter(|kv| kv.is_kept()) else {
-                continue;
-            };
-
+        for (node, keys) in &self.written {
+            let Some(kv) = kv_of(*node) else { continue };
             for (key, (timestamp, is_permanent)) in keys {
                 cx.count_evaluation();
                 let shown = kv.entry(key).map(|entry| entry.version.epoch);

@@ -57,13 +57,13 @@ impl WriteProgress {
         let bounds = &cx.bounds.broadcast;
         let members = u32::try_from(cx.nodes.len()).unwrap_or(u32::MAX);
         let is_limited = cx.config.broadcast.rate_bytes_max < u32::MAX;
-        let queued = if is_limited { self.bytes + cx.messages.bytes() } else { 0 };
+        let queued = if is_limited { self.bytes + cx.messages.bytes } else { 0 };
         bounds.transfer(queued, members) + if has_broken_link { bounds.hop } else { Duration::ZERO }
     }
 
     fn verify(&mut self, writer: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(write) = self.tracked.remove(&writer) else { return Ok(()) };
-        let before = Time::ZERO + write.at.since(Time::ZERO).saturating_sub(SETTLE_TIME);
+        let before = write.at - SETTLE_TIME;
         let Some(steady) = cx.steady_since(before).filter(|steady| steady.members.contains(&writer)) else {
             return Ok(());
         };

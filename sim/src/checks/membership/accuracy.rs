@@ -3,11 +3,9 @@
 //! With `Hearsay::Believe`, one wrong verdict spreads to all members, so the whole cluster must have been
 //! undisturbed.
 
-use std::collections::BTreeMap;
+use bruit_core::{MemberChange, Time};
 
-use bruit_core::{Member, MemberChange, NodeId, Time};
-
-use crate::base::Index;
+use super::suspicions::Suspicions;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
@@ -17,19 +15,16 @@ use crate::kernel::{Check, Happening, Violation};
 /// A suspicion that began during a fault may still end in Down shortly after the fault. A suspicion that
 /// began after a fault is left to the refutation check (CM6).
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Accuracy {
-    /// The time since which each observer suspects a member.
-    suspected: BTreeMap<(Index, NodeId), Time>,
-}
+pub(crate) struct Accuracy(Suspicions);
 
-impl Accuracy {
-    fn check(
-        observer: Index,
-        member: &Member<'_>,
-        change: MemberChange,
-        suspected: Option<Time>,
-        cx: &CheckContext<'_>,
-    ) -> Result<(), Violation> {
+impl Check<CheckContext<'_>> for Accuracy {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let suspected = self.0.observe(event, cx.at);
+        let Some((observer, change @ (MemberChange::Down | MemberChange::Refuted), member)) = change(event)
+        else {
+            return Ok(());
+        };
+
         let id = member.id;
         let Some(subject) = cx.world.sole_process(id) else { return Ok(()) };
         let Some(reachable_since) = cx.in_reach(observer, subject) else { return Ok(()) };
@@ -56,31 +51,6 @@ impl Accuracy {
              change or high loss has affected either member {since}"
         );
         Err(cx.violation(observer, text))
-    }
-}
-
-impl Check<CheckContext<'_>> for Accuracy {
-    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        if let Happening::Crashed { node } = *event {
-            self.suspected.retain(|(observer, _), _| *observer != node);
-        }
-
-        let Some((observer, change, member)) = change(event) else { return Ok(()) };
-        let key = (observer, member.id);
-        match change {
-            MemberChange::Suspected => {
-                self.suspected.insert(key, cx.at);
-                Ok(())
-            }
-            MemberChange::Updated => Ok(()),
-            MemberChange::Down | MemberChange::Refuted => {
-                Self::check(observer, member, change, self.suspected.remove(&key), cx)
-            }
-            _ => {
-                self.suspected.remove(&key);
-                Ok(())
-            }
-        }
     }
 }
 

@@ -29,18 +29,12 @@ pub(crate) struct Budget {
     keys_changed_at: Time,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct Window {
     since: Time,
     bytes: HashMap<Index, u64>,
     /// The number of datagrams that each node sent to Down members and silent seeds.
     contacts: HashMap<Index, u32>,
-}
-
-impl Window {
-    fn new(since: Time) -> Self {
-        Self { since, bytes: HashMap::new(), contacts: HashMap::new() }
-    }
 }
 
 impl Budget {
@@ -52,23 +46,13 @@ impl Budget {
         header.sequence > 0 && self.latest.insert(from, number) == Some(number)
     }
 
-    fn check_steady_state(
-        &mut self,
-        (from, to): (Index, SocketAddr),
-        bytes: &[u8],
-        cx: &CheckContext<'_>,
-    ) -> Result<(), Violation> {
-        let stable_since = if cx.world.is_fully_connected() { cx.world.stable_since() } else { None };
+    fn is_steady_state(&self, cx: &CheckContext<'_>) -> bool {
         // The traffic estimate excludes broadcasts, so it applies only after broadcast traffic has ended.
-        let stable_since = stable_since.map(|stable_since| {
+        let has_settled = |stable_since: Time| {
             let agreed_at = stable_since.max(self.keys_changed_at) + cx.bounds.agreement;
-            agreed_at.max(cx.broadcast_idle_deadline(stable_since))
-        });
-        if stable_since.is_none_or(|stable_since| stable_since > cx.at) {
-            self.discard_window();
-            return Ok(());
-        }
-        self.count((from, to), bytes, cx)
+            agreed_at.max(cx.broadcast_idle_deadline(stable_since)) <= cx.at
+        };
+        cx.world.is_fully_connected() && cx.world.stable_since().is_some_and(has_settled)
     }
 
     pub(super) fn discard_window(&mut self) {
@@ -91,7 +75,7 @@ impl Budget {
         bytes: &[u8],
         cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
-        let window = self.window.get_or_insert_with(|| Window::new(cx.at));
+        let window = self.window.get_or_insert_with(|| Window { since: cx.at, ..Window::default() });
         if self.joining.contains(&from) {
             return Ok(());
         }
@@ -127,14 +111,10 @@ impl Budget {
         let per_second = cx.bounds.settled_bytes_per_second + lease_bytes_per_second(voters, cx) * voters;
         let cap = per_second * (length.as_secs() + 1);
 
-        let worst = window
-            .bytes
-            .iter()
-            .max_by_key(|(node, bytes)| (**bytes, **node))
-            .map(|(node, bytes)| (*node, *bytes));
+        let worst = window.bytes.iter().map(|(node, bytes)| (*bytes, *node)).max();
         self.window = None;
         match worst {
-            Some((node, bytes)) if bytes > cap => {
+            Some((bytes, node)) if bytes > cap => {
                 let text = format!("sent {bytes} bytes in {length:.0?} of steady state; the limit is {cap}");
                 cx.miss(node, text)
             }
@@ -216,7 +196,11 @@ impl Check<CheckContext<'_>> for Budget {
         }
 
         cx.count_evaluation();
-        self.check_steady_state((from, to), bytes, cx)
+        if !self.is_steady_state(cx) {
+            self.discard_window();
+            return Ok(());
+        }
+        self.count((from, to), bytes, cx)
     }
 }
 

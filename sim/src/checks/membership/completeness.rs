@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use bruit_core::{MemberState, Time};
+use bruit_core::Time;
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
@@ -27,15 +27,10 @@ impl Completeness {
             return Ok(());
         };
 
-        let due: Vec<Index> = self
-            .pending
-            .iter()
-            .filter(|(_, since)| self.is_due(**since, stable_since, cx))
-            .map(|(node, _)| *node)
-            .collect();
-        for node in due {
+        let is_due = |since: Time| since.max(stable_since) + cx.bounds.completeness <= cx.at;
+        while let Some((&node, _)) = self.pending.iter().find(|(_, since)| is_due(**since)) {
             self.pending.remove(&node);
-            self.check_crash(node, cx)?;
+            Self::check_crash(node, cx)?;
         }
 
         let earliest =
@@ -44,11 +39,7 @@ impl Completeness {
         Ok(())
     }
 
-    fn is_due(&self, since: Time, stable_since: Time, cx: &CheckContext<'_>) -> bool {
-        since.max(stable_since) + cx.bounds.completeness <= cx.at
-    }
-
-    fn check_crash(&self, crashed: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
+    fn check_crash(crashed: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(since) = cx.world.crashed(crashed) else { return Ok(()) };
         let id = cx.world.id(crashed);
         // Another process with the same id may be running.
@@ -57,15 +48,13 @@ impl Completeness {
         }
 
         // A node that yielded to a duplicate or was removed has stopped, and no longer updates its view.
-        let observes = |node: &Index| cx.world.joined(*node).is_some() && cx.nodes.is_member(*node);
-        for observer in cx.world.indices().filter(observes) {
+        for observer in cx.world.indices().filter(|node| cx.runs(*node)) {
             cx.count_evaluation();
             let Some(state) = cx.nodes.view(observer, id) else { continue };
-            if matches!(state, MemberState::Alive | MemberState::Suspect) {
+            if state.is_live() {
                 let bound = cx.bounds.completeness;
                 let text = format!(
-                    "{id} crashed at {since}, but is still {state:?} here after the bound of \
-                     {bound:.1?}"
+                    "{id} crashed at {since}, but is still {state:?} here after the bound of {bound:.1?}"
                 );
                 return Err(cx.violation(observer, text));
             }

@@ -82,17 +82,15 @@ impl Check<CheckContext<'_>> for DuplicateId {
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         for (id, conflict) in &self.conflicts {
             let processes = cx.world.processes(*id);
-            let runs = |node: &&Index| cx.world.joined(**node).is_some() && cx.nodes.is_member(**node);
-            let running: Vec<_> = processes.iter().filter(runs).copied().collect();
+            let running: Vec<_> = processes.iter().copied().filter(|node| cx.runs(*node)).collect();
 
-            let is_silent = |node: &&Index| !conflict.reported.contains(node);
             let should_run = |node: &&Index| cx.world.should_be_running(**node);
             let waits =
                 |node: &Index| cx.nodes.node(*node).is_some_and(|node| node.phase() == Phase::Waiting);
             let stopped = |node: &&Index| should_run(node) && !cx.nodes.is_member(**node) && !waits(node);
             for stopped in processes.iter().filter(stopped) {
                 cx.count_evaluation();
-                if is_silent(&stopped) {
+                if !conflict.reported.contains(stopped) {
                     let text = format!("stopped without reporting the other process with the id {id}");
                     return Err(cx.violation(*stopped, text));
                 }

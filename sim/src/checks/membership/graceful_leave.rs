@@ -46,19 +46,13 @@ impl Check<CheckContext<'_>> for GracefulLeave {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         if let Happening::Handled { node: index } = *event {
             let Some(node) = cx.node(index) else { return Ok(()) };
-            let state = cx.nodes.view(index, node.id());
+            let Some(state) = cx.nodes.view(index, node.id()) else { return Ok(()) };
             // A rejoining node still shows itself as Left while it waits to claim its id.
             let is_inactive =
                 matches!(node.phase(), Phase::Waiting | Phase::Leaving | Phase::Left | Phase::Ended);
-            let is_valid = matches!(state, None | Some(MemberState::Alive))
-                || is_inactive && state == Some(MemberState::Left);
+            let is_valid = state == MemberState::Alive || is_inactive && state == MemberState::Left;
             if !is_valid {
-                let text = format!(
-                    "considers itself {:?} in phase {:?}",
-                    state.expect("a missing state is valid"),
-                    node.phase()
-                );
-                return Err(cx.violation(index, text));
+                return cx.fail(index, format!("considers itself {state:?} in phase {:?}", node.phase()));
             }
             return Ok(());
         }
@@ -104,12 +98,9 @@ impl Check<CheckContext<'_>> for GracefulLeave {
                 continue;
             }
 
-            // A stopped process no longer updates its view.
-            let runs = |node: &Index| cx.world.joined(*node).is_some() && cx.nodes.is_member(*node);
-            for observer in cx.world.indices().filter(runs) {
-                let state = cx.nodes.view(observer, id);
+            for observer in cx.world.indices().filter(|node| cx.runs(*node)) {
                 cx.count_evaluation();
-                if matches!(state, Some(MemberState::Alive | MemberState::Suspect)) {
+                if cx.considers_live(observer, id) {
                     let text = format!("{id} left at {left}, but is still a member here");
                     return cx.miss(observer, text);
                 }

@@ -5,7 +5,7 @@ mod boots;
 
 use std::collections::BTreeMap;
 
-use bruit_core::{Incarnation, Node, NodeId};
+use bruit_core::{Incarnation, NodeId};
 
 use crate::base::Index;
 use crate::checks::context::{CheckContext, change};
@@ -31,7 +31,8 @@ impl Incarnations {
         *counter = incarnation.counter.max(*counter);
     }
 
-    fn on_handled(&mut self, index: Index, node: &Node, cx: &CheckContext<'_>) -> Result<(), Violation> {
+    fn on_handled(&mut self, index: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let Some(node) = cx.node(index) else { return Ok(()) };
         let now = node.incarnation();
         let before = self.current.insert(index, now);
         if before == Some(now) {
@@ -96,26 +97,17 @@ impl Check<CheckContext<'_>> for Incarnations {
         }
 
         match *event {
-            Happening::Handled { node } => match cx.node(node) {
-                Some(node_state) => self.on_handled(node, node_state, cx),
-                None => Ok(()),
-            },
+            Happening::Handled { node } => return self.on_handled(node, cx),
             Happening::Crashed { node } => {
                 self.reported.retain(|(observer, _), _| *observer != node);
                 self.current.remove(&node);
                 self.boots.crash(node, cx);
-                Ok(())
             }
-            Happening::Restarted { node, memory } => {
-                if memory == Memory::Snapshot {
-                    self.boots.resume(node, cx);
-                } else {
-                    self.boots.restart(node, memory);
-                }
-                Ok(())
-            }
-            _ => Ok(()),
+            Happening::Restarted { node, memory: Memory::Snapshot } => self.boots.resume(node, cx),
+            Happening::Restarted { node, memory } => self.boots.restart(node, memory),
+            _ => {}
         }
+        Ok(())
     }
 
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {

@@ -5,7 +5,7 @@
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
 
-use bruit_core::{Command, MemberChange, MemberState, Node, NodeId, Notice, Time};
+use bruit_core::{Command, MemberChange, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
 use crate::checks::Exemption;
@@ -118,12 +118,9 @@ impl Joining {
                 continue;
             }
 
-            let considers_alive = |observer: Index, id: NodeId| {
-                matches!(cx.nodes.view(observer, id), Some(MemberState::Alive | MemberState::Suspect))
-            };
             let misses = |observer: Index, subject: NodeId| {
-                !considers_alive(observer, subject)
-                    && !cx.is_excused(Exemption::Veto.when(cx.world.has_vetoed(observer, subject)))
+                !cx.considers_live(observer, subject)
+                    && !cx.is_excused(Exemption::Veto.when(cx.world.admissions.has_vetoed(observer, subject)))
             };
             cx.count_evaluation();
             if !misses(other, id) && !misses(joiner, theirs.id()) {
@@ -137,7 +134,7 @@ impl Joining {
                 };
                 let knows = |peer: &Node| {
                     cx.world.id(observer) == peer.id()
-                        || considers_alive(observer, peer.id()) && is_same_boot(peer)
+                        || cx.considers_live(observer, peer.id()) && is_same_boot(peer)
                 };
                 cx.nodes.is_member(observer) && knows(node) && knows(theirs)
             };
@@ -173,9 +170,8 @@ impl Joining {
 impl Check<CheckContext<'_>> for Joining {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         if let Happening::Command { node, command: Command::Join { seeds } } = *event {
-            let since = cx.at;
-            let seeds = seeds.clone();
-            self.pending.insert(node, PendingJoin { since, seeds, merged_by: Time::ZERO });
+            self.pending
+                .insert(node, PendingJoin { since: cx.at, seeds: seeds.clone(), merged_by: Time::ZERO });
             self.next_poll.get_or_insert(cx.at + cx.bounds.join);
         }
         if let Happening::Crashed { node } = *event {

@@ -12,7 +12,9 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use bruit_core::wire::{Alive, Message, Record, Swim, Verdict, cluster_tag, open};
-use bruit_core::{Boot, Command, ElectionMode, Event, MemberState, Node, NodeId, Time, virtual_addr};
+use bruit_core::{
+    Boot, Command, ElectionMode, Event, Incarnation, MemberState, Node, NodeId, Time, virtual_addr,
+};
 
 use crate::base::{Index, Random};
 use crate::checks::Bounds;
@@ -46,10 +48,14 @@ enum Update {
 }
 
 impl Update {
-    fn id(&self) -> NodeId {
+    /// Returns the member that the update describes, with its incarnation and state.
+    fn subject(&self) -> (NodeId, Incarnation, MemberState) {
         match self {
-            Self::Alive(bytes) => Record::read(bytes).expect("the record was decoded on arrival").id(),
-            Self::Verdict(verdict) => verdict.id,
+            Self::Alive(bytes) => {
+                let record = Record::read(bytes).expect("the record was decoded on arrival");
+                (record.id(), record.incarnation(), MemberState::Alive)
+            }
+            Self::Verdict(verdict) => (verdict.id, verdict.incarnation, verdict.state),
         }
     }
 }
@@ -75,19 +81,8 @@ impl Lattice {
     fn contradicted_down_verdict(&self, update: &Update) -> Option<Verdict> {
         let Update::Verdict(verdict) = update else { return None };
         let shows_alive = |other: &Update| {
-            let (id, incarnation) = match other {
-                Update::Alive(bytes) => {
-                    let record = Record::read(bytes).expect("the record was decoded on arrival");
-                    (record.id(), record.incarnation())
-                }
-                Update::Verdict(other)
-                    if matches!(other.state, MemberState::Alive | MemberState::Suspect) =>
-                {
-                    (other.id, other.incarnation)
-                }
-                Update::Verdict(_) => return false,
-            };
-            id == verdict.id && incarnation <= verdict.incarnation
+            let (id, incarnation, state) = other.subject();
+            id == verdict.id && incarnation <= verdict.incarnation && state.is_live()
         };
 
         let is_second_hand = verdict.state == MemberState::Down && self.updates.iter().any(shows_alive);
@@ -135,7 +130,7 @@ impl Lattice {
         let mut node = self.replay(order, cx);
 
         // Count the members from the updates, because the node omits members that wait for admission.
-        let ids: BTreeSet<NodeId> = self.updates.iter().map(Update::id).collect();
+        let ids: BTreeSet<NodeId> = self.updates.iter().map(|update| update.subject().0).collect();
         let members = 3 + u32::try_from(ids.len()).unwrap_or(u32::MAX);
         let bounds = Bounds::new(cx.config, members, Duration::ZERO, 0);
         // Allow time for this node to probe every member by itself. Only one in `ring_probes + 1` probes goes

@@ -24,16 +24,11 @@ impl Check<CheckContext<'_>> for Reflection {
         match *event {
             Happening::Forged { from, bytes, fate, .. } => {
                 let copies = if let Fate::Carried { copies, .. } = fate { u64::from(copies) } else { 0 };
-                let is_join = |bytes| {
-                    describe(bytes).is_ok_and(|datagram| datagram.kinds().any(|kind| kind == Kind::Join))
-                };
+                let is_join =
+                    describe(bytes).is_ok_and(|datagram| datagram.kinds().any(|kind| kind == Kind::Join));
                 let allowance = self.allowance.entry(from).or_default();
-                *allowance = if is_join(bytes) {
-                    u64::MAX
-                } else {
-                    allowance.saturating_add(bytes.len() as u64 * copies)
-                };
-                Ok(())
+                *allowance =
+                    if is_join { u64::MAX } else { allowance.saturating_add(bytes.len() as u64 * copies) };
             }
             Happening::Sent { from, to, bytes, .. } => {
                 let Some(allowance) = self.allowance.get_mut(&to).filter(|allowance| **allowance < u64::MAX)
@@ -51,10 +46,10 @@ impl Check<CheckContext<'_>> for Reflection {
                     return Err(cx.violation(from, text));
                 };
                 *allowance = remaining;
-                Ok(())
             }
-            _ => Ok(()),
+            _ => {}
         }
+        Ok(())
     }
 }
 

@@ -3,11 +3,10 @@
 //! began at least `Bounds::doubt` after the last disturbance of any member.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
-use bruit_core::{Hearsay, MemberChange, MemberState, NodeId, Time};
+use bruit_core::{Hearsay, MemberChange, MemberState, Time};
 
-use crate::base::Index;
+use super::suspicions::Suspicions;
 use crate::checks::Exemption;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
@@ -15,26 +14,13 @@ use crate::kernel::{Check, Happening, Violation};
 /// Checks that false suspicions are refuted in time (CM6). The check records when each suspicion began.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Refutation {
-    suspected: BTreeMap<(Index, NodeId), Time>,
+    suspicions: Suspicions,
 }
 
 impl Check<CheckContext<'_>> for Refutation {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        if let Happening::Crashed { node } = *event {
-            self.suspected.retain(|(observer, _), _| *observer != node);
-        }
-
+        let Some(since) = self.suspicions.observe(event, cx.at) else { return Ok(()) };
         let Some((observer, change, member)) = change(event) else { return Ok(()) };
-        let key = (observer, member.id);
-        if change == MemberChange::Suspected {
-            self.suspected.insert(key, cx.at);
-            return Ok(());
-        }
-        if change == MemberChange::Updated {
-            return Ok(());
-        }
-
-        let Some(since) = self.suspected.remove(&key) else { return Ok(()) };
         let Some(subject) = cx.world.sole_process(member.id).filter(|node| cx.world.joined(*node).is_some())
         else {
             return Ok(());
@@ -66,14 +52,16 @@ impl Check<CheckContext<'_>> for Refutation {
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         // Add `freeze`, because a node that receives no datagrams extends each suspicion once by that time.
         let bound = cx.bounds.suspicion.1 + cx.bounds.freeze + cx.bounds.period;
-        let overdue = self.suspected.iter().filter(|(_, since)| **since + bound < cx.at);
+        let overdue = self.suspicions.0.iter().filter(|(_, since)| **since + bound < cx.at);
         for ((observer, id), since) in overdue {
-            let runs = cx.world.joined(*observer).is_some() && cx.nodes.is_member(*observer);
             let is_undisturbed = cx
                 .world
                 .in_reach(*observer, *observer)
                 .is_some_and(|reachable_since| reachable_since <= *since);
-            if runs && is_undisturbed && cx.nodes.view(*observer, *id) == Some(MemberState::Suspect) {
+            if cx.runs(*observer)
+                && is_undisturbed
+                && cx.nodes.view(*observer, *id) == Some(MemberState::Suspect)
+            {
                 let text = format!("has suspected {id} since {since}, longer than the bound of {bound:.1?}");
                 return Err(cx.violation(*observer, text));
             }

@@ -3,11 +3,12 @@
 
 use core::time::Duration;
 
+use bruit_core::Time;
 use bruit_core::quorum::{QuorumState, RosterVersion, Tally};
-use bruit_core::{Life, Time};
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
+use crate::checks::election::generation_of;
 use crate::kernel::{Check, Happening, Violation};
 
 /// The time between two evaluations.
@@ -58,7 +59,7 @@ impl MajorityOnly {
         let Some(roster) = quorum.roster() else { return Ok(()) };
         cx.count_evaluation();
 
-        let generation = |node: &Index| cx.node(*node).map_or(Life::UNKNOWN, |node| node.quorum().life());
+        let generation = |node: &Index| generation_of(*node, cx);
         let has_lost_disk = |node: &Index| generation(node).is_unknown();
         let is_undisputed =
             members.iter().all(|member| generation(member) == quorum.life() || has_lost_disk(member));

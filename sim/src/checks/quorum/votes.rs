@@ -26,14 +26,13 @@ impl Check<CheckContext<'_>> for Votes {
                         cx.violation(node, format!("duplicate notice of the quorum state {standing}"))
                     );
                 }
-                Ok(())
             }
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
-                self.notified.remove(&node);
-                Ok(())
+                _ = self.notified.remove(&node)
             }
-            _ => Ok(()),
+            _ => {}
         }
+        Ok(())
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bruit_core::quorum::RosterChange;
 use bruit_core::registers::{RegisterError, RegisterResponse, RequestId};
 use bruit_core::{Answer, Command, Life, MemberState, Node, NodeId, Notice, Slot};
 
 use crate::base::Index;
 use crate::checks::Exemption;
+use crate::checks::election::forced_roster;
 use crate::checks::nodes::Nodes;
 use crate::checks::world::voters_of;
 use crate::kernel::{Happening, Memory, is_old_release};
@@ -154,11 +154,7 @@ impl DataLoss {
     }
 
     fn dropped_by(&self, command: &Command, nodes: &dyn Nodes) -> Vec<NodeId> {
-        let (Command::ChangeRoster(RosterChange::Force(roster))
-        | Command::ChangeRosterChecked(RosterChange::Force(roster))) = command
-        else {
-            return Vec::new();
-        };
+        let Some(roster) = forced_roster(command) else { return Vec::new() };
         let known = all_nodes(nodes).flat_map(voters_of).chain(self.replica_sets.iter().flatten().copied());
         known.filter(|id| roster.nodes.get(id).is_none_or(|seat| !seat.voter)).collect()
     }

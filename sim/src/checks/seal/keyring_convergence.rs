@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
-use crate::kernel::{Check, Happening, Violation, unix_secs};
+use crate::kernel::{Check, Violation, unix_secs};
 
 /// The time for a new key to reach all members of an undisturbed cluster. The number of members with the key
 /// doubles every two seconds.
@@ -21,10 +21,6 @@ const KEY_RETIREMENT_TIME: Duration = Duration::from_secs(ENDS_KEYS_AFTER.as_sec
 pub(crate) struct KeyringConvergence;
 
 impl Check<CheckContext<'_>> for KeyringConvergence {
-    fn observe(&mut self, _: &Happening<'_>, _: &CheckContext<'_>) -> Result<(), Violation> {
-        Ok(())
-    }
-
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         if !cx.world.is_fully_connected() {
             return Ok(());

@@ -124,12 +124,8 @@ impl Check<CheckContext<'_>> for TrueResults {
             _ => {
                 let Some((node, serial)) = taken(event) else { return Ok(()) };
                 self.taken.insert(serial);
-                (
-                    node,
-                    self.unhandled
-                        .contains(&serial)
-                        .then(|| format!("takes request {serial} after its refusal")),
-                )
+                let was_refused = self.unhandled.contains(&serial);
+                (node, was_refused.then(|| format!("takes request {serial} after its refusal")))
             }
         };
 

@@ -4,8 +4,7 @@ use core::any::Any;
 use core::panic::AssertUnwindSafe;
 use std::panic::catch_unwind;
 
-use bruit_core::Node;
-
+use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -34,10 +33,9 @@ fn catch_assertion(check: impl FnOnce()) -> Option<String> {
     catch_unwind(AssertUnwindSafe(check)).err().map(|panic| panic_message(&*panic))
 }
 
-impl Bookkeeping {
-    fn broken_invariant(node: &Node) -> Option<String> {
-        catch_assertion(|| node.check())
-    }
+fn check_node(index: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
+    let failure = cx.node(index).and_then(|node| catch_assertion(|| node.check()));
+    failure.map_or(Ok(()), |text| cx.fail(index, format!("internal invariant violated: {text}")))
 }
 
 impl Check<CheckContext<'_>> for Bookkeeping {
@@ -51,20 +49,11 @@ impl Check<CheckContext<'_>> for Bookkeeping {
         }
 
         cx.count_evaluation();
-        match Self::broken_invariant(node) {
-            Some(text) => Err(cx.violation(index, format!("internal invariant violated: {text}"))),
-            None => Ok(()),
-        }
+        check_node(index, cx)
     }
 
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        for index in cx.world.indices() {
-            let failed = cx.node(index).and_then(Self::broken_invariant);
-            if let Some(text) = failed {
-                return Err(cx.violation(index, format!("internal invariant violated: {text}")));
-            }
-        }
-        Ok(())
+        cx.world.indices().try_for_each(|index| check_node(index, cx))
     }
 }
 

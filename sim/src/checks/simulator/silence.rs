@@ -47,35 +47,25 @@ impl Silence {
             return Ok(());
         }
 
-        let text = match requested {
-            Some(requested) => {
-                format!("received a tick at local time {local}, but requested one at {requested}")
-            }
-            None => format!("received a tick at local time {local}, but requested none"),
-        };
-        Err(cx.violation(node, text))
+        let requested = requested.map_or("none".to_owned(), |requested| format!("one at {requested}"));
+        cx.fail(node, format!("received a tick at local time {local}, but requested {requested}"))
     }
 
     fn check_durable(
         &mut self,
         node: Index,
-        write: (Slot, u64),
+        (slot, serial): (Slot, u64),
         cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         let pending_writes = self.pending_writes.entry(node).or_default();
-        match pending_writes.iter().position(|begun| *begun == write) {
-            Some(position) => {
-                pending_writes.remove(position);
-                Ok(())
-            }
-            None => {
-                let text = format!(
-                    "write {} of {:?} became durable, but this boot did not begin it",
-                    write.1, write.0
-                );
-                Err(cx.violation(node, text))
-            }
-        }
+        let Some(position) = pending_writes.iter().position(|begun| *begun == (slot, serial)) else {
+            return cx.fail(
+                node,
+                format!("write {serial} of {slot:?} became durable, but this boot did not begin it"),
+            );
+        };
+        pending_writes.remove(position);
+        Ok(())
     }
 }
 
@@ -90,24 +80,16 @@ impl Check<CheckContext<'_>> for Silence {
         }
 
         match *event {
-            Happening::Ticked { node } => self.check_tick(node, cx),
-            Happening::Resumed { node } => {
-                self.resumed.insert(node, cx.at);
-                Ok(())
-            }
+            Happening::Ticked { node } => return self.check_tick(node, cx),
+            Happening::Resumed { node } => _ = self.resumed.insert(node, cx.at),
             Happening::Storing { node, slot, serial } => {
                 self.pending_writes.entry(node).or_default().push((slot, serial));
-                Ok(())
             }
-            Happening::Durable { node, slot, serial } => self.check_durable(node, (slot, serial), cx),
-            Happening::Crashed { node } => {
-                self.pending_writes.remove(&node);
-                Ok(())
-            }
+            Happening::Durable { node, slot, serial } => return self.check_durable(node, (slot, serial), cx),
+            Happening::Crashed { node } => _ = self.pending_writes.remove(&node),
             Happening::Saved { node } => {
                 let pending_writes = self.pending_writes.get(&node).cloned().unwrap_or_default();
                 self.saved.insert(cx.world.id(node), pending_writes);
-                Ok(())
             }
             // Writes that were pending at the snapshot are repeated.
             Happening::Restarted { node, memory: Memory::Snapshot } | Happening::Cloned { node, .. }
@@ -115,10 +97,10 @@ impl Check<CheckContext<'_>> for Silence {
             {
                 let saved = self.saved.get(&cx.world.id(node)).cloned();
                 self.pending_writes.insert(node, saved.unwrap_or_default());
-                Ok(())
             }
-            _ => Ok(()),
+            _ => {}
         }
+        Ok(())
     }
 }
 

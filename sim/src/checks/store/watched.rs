@@ -18,13 +18,7 @@ type Values = BTreeMap<(NodeId, String), Vec<u8>>;
 /// watcher's values must equal the node's values.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watched {
-    watchers: BTreeMap<Index, Watcher>,
-}
-
-#[derive(Clone, Debug)]
-struct Watcher {
-    cursor: Cursor,
-    known: Values,
+    watchers: BTreeMap<Index, (Cursor, Values)>,
 }
 
 /// Returns all values that a node shows, by owner and key.
@@ -45,24 +39,18 @@ impl Check<CheckContext<'_>> for Watched {
             Happening::Notice { node, notice: Notice::StoreChanged } => {
                 let Some(node_state) = cx.node(node) else { return Ok(()) };
                 let store = node_state.store();
-                let since = self.watchers.get(&node).map(|watcher| watcher.cursor);
-                let changes = since.and_then(|since| store.changes("", since).ok());
-
-                let new_watcher = || Watcher { cursor: store.cursor(), known: all_values(&store) };
-                let watcher = self.watchers.entry(node).or_insert_with(new_watcher);
-                watcher.cursor = store.cursor();
-                let Some(changes) = changes else {
-                    watcher.known = all_values(&store);
-                    return Ok(());
-                };
+                let watcher = self.watchers.remove(&node);
+                let update = watcher.and_then(|(since, known)| Some((store.changes("", since).ok()?, known)));
+                let (changes, mut known) = update.unwrap_or_else(|| (Vec::new(), all_values(&store)));
 
                 for Change { owner, key, value } in changes {
                     let map_key = (owner, key.into_owned());
                     match value {
-                        Some(value) => _ = watcher.known.insert(map_key, value.bytes.into_owned()),
-                        None => _ = watcher.known.remove(&map_key),
+                        Some(value) => _ = known.insert(map_key, value.bytes.into_owned()),
+                        None => _ = known.remove(&map_key),
                     }
                 }
+                self.watchers.insert(node, (store.cursor(), known));
             }
             _ => {}
         }
@@ -71,18 +59,15 @@ impl Check<CheckContext<'_>> for Watched {
 
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         // Skip stopped nodes, because their values expire without a notice.
-        for (node, watcher) in self.watchers.iter().filter(|(node, _)| cx.nodes.is_member(**node)) {
+        for (node, (_, known)) in self.watchers.iter().filter(|(node, _)| cx.nodes.is_member(**node)) {
             let Some(node_state) = cx.node(*node) else { continue };
             cx.count_evaluation();
 
             let shown = all_values(&node_state.store());
-            if shown != watcher.known {
-                let differs = shown.iter().find(|(map_key, value)| watcher.known.get(map_key) != Some(value));
-                let missed = differs
-                    .or_else(|| watcher.known.iter().find(|(map_key, _)| !shown.contains_key(map_key)));
-                let ((owner, key), _) = missed.expect("unequal maps differ in some entry");
-                let text = format!("no change notice for {key} of {owner}");
-                return Err(cx.violation(*node, text));
+            let missed = shown.iter().find(|(key, value)| known.get(key) != Some(value));
+            let missed = missed.or_else(|| known.iter().find(|(key, _)| !shown.contains_key(key)));
+            if let Some(((owner, key), _)) = missed {
+                return cx.fail(*node, format!("no change notice for {key} of {owner}"));
             }
         }
         Ok(())

@@ -19,7 +19,7 @@ struct Decisions {
 /// The admission decisions of all processes. A process that resumes from a snapshot has the decisions in that
 /// snapshot.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Admissions {
+pub(crate) struct Admissions {
     current: BTreeMap<Index, Decisions>,
     /// The decisions in the latest snapshot of each id.
     saved: BTreeMap<NodeId, Decisions>,
@@ -75,11 +75,13 @@ impl Admissions {
         }
     }
 
-    pub(super) fn has_vetoed(&self, observer: Index, id: NodeId) -> bool {
+    pub(crate) fn has_vetoed(&self, observer: Index, id: NodeId) -> bool {
         self.current.get(&observer).is_some_and(|decisions| decisions.vetoed.contains(&id))
     }
 
-    pub(super) fn has_hidden(&self, observer: Index, id: NodeId) -> bool {
+    /// Returns whether the application of `observer` has vetoed this member or was asked to admit it. The
+    /// member's broadcasts may then be neither delivered nor reported as lost.
+    pub(crate) fn has_hidden(&self, observer: Index, id: NodeId) -> bool {
         self.current.get(&observer).is_some_and(|decisions| decisions.hidden.contains(&id))
     }
 }

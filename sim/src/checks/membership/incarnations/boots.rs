@@ -92,13 +92,9 @@ impl BootHistory {
             }
         }
 
-        let observers: Vec<_> = self
-            .highest
-            .iter()
-            .filter(|((_, subject), _)| *subject == id)
-            .map(|(key, highest)| (*key, *highest))
-            .collect();
-        for ((observer, _), highest) in observers {
+        let observers = self.highest.iter().filter(|((_, subject), _)| *subject == id);
+        let observers: Vec<_> = observers.map(|((observer, _), highest)| (*observer, *highest)).collect();
+        for (observer, highest) in observers {
             if !self.is_current(id, highest, cx) {
                 self.end(observer, id, highest);
             }
@@ -135,15 +131,14 @@ impl BootHistory {
     /// exceed those that running observers remember. It must also differ from all that were ever reported,
     /// unless the process cannot know its earlier boots.
     pub(super) fn check(&self, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        let is_member = |node: Index| cx.world.joined(node).is_some() && cx.nodes.is_member(node);
-        for index in self.restarted.iter().copied().filter(|node| is_member(*node)) {
+        for index in self.restarted.iter().copied().filter(|node| cx.runs(*node)) {
             let Some(node) = cx.node(index) else { continue };
             let id = node.id();
             let now = node.incarnation();
             let Some(ended) = self.ended.get(&id) else { continue };
             cx.count_evaluation();
 
-            for observer in cx.world.indices().filter(|other| *other != index && is_member(*other)) {
+            for observer in cx.world.indices().filter(|other| *other != index && cx.runs(*other)) {
                 if !cx.world.is_connected(observer, index) {
                     continue;
                 }
