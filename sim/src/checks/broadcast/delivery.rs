@@ -54,7 +54,7 @@ impl CachedMessage<'_> {
              reported it lost: it {known}",
             self.id, self.sent.at
         );
-        Err(cx.violation(node, text))
+        cx.fail(node, text)
     }
 
     fn must_deliver(&self, node: Index, cx: &CheckContext<'_>) -> bool {

@@ -28,7 +28,7 @@ impl Gaps {
     fn check_delivery(node: Index, id: MessageId, cx: &CheckContext<'_>) -> Result<(), Violation> {
         cx.count_evaluation();
         if cx.messages.receiver(node).is_lost(id) {
-            return Err(cx.violation(node, format!("delivered {id}, which was reported as lost")));
+            return cx.fail(node, format!("delivered {id}, which was reported as lost"));
         }
 
         if cx.config.broadcast.order == Order::Arrival {
@@ -39,7 +39,7 @@ impl Gaps {
 
     fn check_order(node: Index, id: MessageId, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let receiver = cx.messages.receiver(node);
-        let fail = |text: String| Err(cx.violation(node, text));
+        let fail = |text: String| cx.fail(node, text);
         let Some(latest) = receiver.latest(id.origin) else { return Ok(()) };
         if (latest.epoch, latest.seq) >= (id.epoch, id.seq) {
             return fail(format!("delivered {id} after {latest}"));
@@ -62,7 +62,7 @@ impl Gaps {
     ) -> Result<(), Violation> {
         let receiver = cx.messages.receiver(node);
         let report = format!("reported {origin}:{epoch}:{first}..={last} as lost");
-        let fail = |text: &str| Err(cx.violation(node, format!("{report}, {text}")));
+        let fail = |text: &str| cx.fail(node, format!("{report}, {text}"));
 
         if first == 0 || first > last {
             return fail("which is not a range");
@@ -143,7 +143,7 @@ impl Gaps {
                 "{origin}:{epoch}:{gap} counts as settled, but was neither delivered nor reported as \
                  lost"
             );
-            return Err(cx.violation(node, text));
+            return cx.fail(node, text);
         }
 
         let in_gap = |seq: u64| gaps.iter().any(|(first, last)| (*first..=*last).contains(&seq));
@@ -160,7 +160,7 @@ impl Gaps {
                 "{origin}:{epoch}:{} is known, but not delivered, lost or requested ({} held back)",
                 waiting[0], may_wait
             );
-            return Err(cx.violation(node, text));
+            return cx.fail(node, text);
         }
         Ok(())
     }

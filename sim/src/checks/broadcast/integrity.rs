@@ -23,7 +23,7 @@ impl Integrity {
         (id, topic, payload, hops): (MessageId, &str, &[u8], u8),
         cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
-        let fail = |text: String| Err(cx.violation(node, text));
+        let fail = |text: String| cx.fail(node, text);
         cx.count_evaluation();
 
         let Some(sent) = cx.messages.get(id) else {
@@ -66,7 +66,7 @@ impl Integrity {
 
         let before =
             cx.messages.receiver(node).last_sent.map_or("nothing".to_owned(), |last| last.to_string());
-        Err(cx.violation(node, format!("sent {id} after {before}")))
+        cx.fail(node, format!("sent {id} after {before}"))
     }
 }
 
@@ -86,7 +86,7 @@ impl Check<CheckContext<'_>> for Integrity {
             }
             Happening::Answered { node, answer: Err(why) } => match cx.messages.pending_broadcast(node) {
                 Some((_, Some(id))) => {
-                    Err(cx.violation(node, format!("delivered {id} but refuses to send it: {why:?}")))
+                    cx.fail(node, format!("delivered {id} but refuses to send it: {why:?}"))
                 }
                 _ => Ok(()),
             },

@@ -55,7 +55,7 @@ impl Latency {
             if cx.messages.receiver(node).delivery_count(id) > 0 { "delivered" } else { "is still missing" };
         let text =
             format!("{how} {id} {latency:.1?} after it was sent, without a fault; the bound is {bound:.1?}");
-        Err(cx.violation(node, text))
+        cx.fail(node, text)
     }
 }
 

@@ -27,7 +27,7 @@ impl Check<CheckContext<'_>> for Once {
             Some(since) => format!("which its boot at {since} should remember"),
             None => format!("in the same boot since {}", receiver.since),
         };
-        Err(cx.violation(node, format!("delivered {id} again, {boot}")))
+        cx.fail(node, format!("delivered {id} again, {boot}"))
     }
 }
 

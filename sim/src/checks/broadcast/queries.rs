@@ -54,7 +54,7 @@ impl Queries {
         // A requester runs its own query before the command returns the id.
         let targets = self.pending_targets.get(&node).or_else(|| self.targets.get(&query));
         if !targets.is_some_and(|targets| targets.contains(&id)) {
-            return Err(cx.violation(node, format!("ran query {query}, which does not name it")));
+            return cx.fail(node, format!("ran query {query}, which does not name it"));
         }
 
         // Processes that resume from one snapshot share a boot number, and may reuse a query id.
@@ -63,7 +63,7 @@ impl Queries {
         if !self.executed.insert((id, query))
             && !cx.is_excused(Exemption::ResumedSnapshot.when(has_resumed_snapshot))
         {
-            return Err(cx.violation(node, format!("ran query {query} for the second time")));
+            return cx.fail(node, format!("ran query {query} for the second time"));
         }
         Ok(())
     }
@@ -104,9 +104,7 @@ impl Queries {
         cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         cx.count_evaluation();
-        let fail = |text: &str| {
-            Err(cx.violation(node, format!("received the response of {from} to {query}, {text}")))
-        };
+        let fail = |text: &str| cx.fail(node, format!("received the response of {from} to {query}, {text}"));
 
         let Some(outgoing) = self.outgoing.get_mut(&(node, query)) else {
             return fail("which it never sent");
@@ -134,15 +132,15 @@ impl Queries {
         cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         let Some(outgoing) = self.outgoing.get_mut(&(node, query)) else {
-            return Err(cx.violation(node, format!("completed {query}, which it never sent")));
+            return cx.fail(node, format!("completed {query}, which it never sent"));
         };
         if core::mem::replace(&mut outgoing.has_ended, true) {
-            return Err(cx.violation(node, format!("completed {query} for the second time")));
+            return cx.fail(node, format!("completed {query} for the second time"));
         }
 
         let wrong = silent.iter().find(|id| outgoing.responded.contains(id));
         if let Some(id) = wrong {
-            return Err(cx.violation(node, format!("{id} responded to {query}, but is reported as silent")));
+            return cx.fail(node, format!("{id} responded to {query}, but is reported as silent"));
         }
 
         let is_prompt = |id| silent.contains(&id) && responds_after(id, query) == Some(Duration::ZERO);
@@ -226,7 +224,7 @@ impl Check<CheckContext<'_>> for Queries {
                     self.check_direct_query(node, *id, cx)?;
                 }
                 if self.received.insert((node, *id), cx.at).is_some() {
-                    return Err(cx.violation(node, format!("received query {id} for the second time")));
+                    return cx.fail(node, format!("received query {id} for the second time"));
                 }
             }
             Happening::Notice { node, notice: Notice::Response { query, from, reply } } => {

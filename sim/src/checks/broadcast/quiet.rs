@@ -41,7 +41,7 @@ impl Check<CheckContext<'_>> for Quiet {
                 kind.name(),
                 cx.at.since(last)
             );
-            return Err(cx.violation(from, text));
+            return cx.fail(from, text);
         }
         Ok(())
     }

@@ -76,7 +76,7 @@ impl Reports {
             if cx.is_excused(Exemption::ResumedSnapshot.when(self.resumed.contains_key(&node))) {
                 return Ok(());
             }
-            return Err(cx.violation(node, format!("reported {reached:?} for {id}, but no report is open")));
+            return cx.fail(node, format!("reported {reached:?} for {id}, but no report is open"));
         };
 
         cx.count_evaluation();
@@ -97,7 +97,7 @@ impl Reports {
                 "reported {reached:?} for {id}, but {missing:?} of {} have not received it",
                 members.len()
             );
-            return Err(cx.violation(node, text));
+            return cx.fail(node, text);
         }
         Ok(())
     }
@@ -136,10 +136,10 @@ impl Check<CheckContext<'_>> for Reports {
         // Allow a margin, because a pause delays a process's tick and clocks run at different speeds.
         let late = |open: &OpenReport| open.deadline + cx.bounds.agreement < cx.at;
         match self.open.iter().find(|((node, _), open)| late(open) && cx.world.is_up(*node)) {
-            Some(((node, id), open)) => Err(cx.violation(
+            Some(((node, id), open)) => cx.fail(
                 *node,
                 format!("the delivery report for {id} should have completed at {}", open.deadline),
-            )),
+            ),
             None => Ok(()),
         }
     }

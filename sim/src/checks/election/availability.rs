@@ -93,7 +93,7 @@ impl Availability {
         let text = format!(
             "no leader for {vacancy:.1?}, although a majority has been connected for the bound of {bound:.1?}"
         );
-        Err(cx.violation(member, text))
+        cx.fail(member, text)
     }
 
     /// Returns the longest time that the cluster may be without a leader. Returns `None` unless `member` has
@@ -139,7 +139,7 @@ impl Availability {
         if !is_healthy || cx.is_excused(self.reason_to_step_down(node, cx)) {
             return Ok(());
         }
-        Err(cx.violation(node, "lease lost, although the leader is healthy and connected to a majority"))
+        cx.fail(node, "lease lost, although the leader is healthy and connected to a majority")
     }
 
     fn reason_to_step_down(&self, node: Index, cx: &CheckContext<'_>) -> Option<Exemption> {
@@ -168,7 +168,7 @@ impl Availability {
         let text = format!(
             "lock {name} lost by a healthy holder: its TTL is {ttl:.1?}, and a renewal may take {outage:.1?}"
         );
-        Err(cx.violation(node, text))
+        cx.fail(node, text)
     }
 
     /// Returns the longest time that a holder may have needed to renew a lock since `renewed`. Returns `None`

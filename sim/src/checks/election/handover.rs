@@ -71,7 +71,7 @@ impl Handover {
                 let waited = cx.at.since(*since.get_or_insert(cx.at));
                 if waited > GRANT_TIME_MAX {
                     let text = format!("unused lock {name} is not granted {waited:.1?} after a hand-over");
-                    return Err(cx.violation(index, text));
+                    return cx.fail(index, text);
                 }
             }
         }

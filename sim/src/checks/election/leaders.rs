@@ -98,7 +98,7 @@ impl Leaders {
         if notified_token == token {
             return Ok(());
         }
-        Err(cx.violation(node, format!("the last notice was \"{notified}\", but its token is {token:?}")))
+        cx.fail(node, format!("the last notice was \"{notified}\", but its token is {token:?}"))
     }
 
     fn check_side(side: &[Index], cx: &CheckContext<'_>) -> Result<(), Violation> {
@@ -109,17 +109,16 @@ impl Leaders {
         cx.count_evaluation();
         let Some((leader, token)) = leader else {
             return match candidates.first() {
-                Some(Candidate { index, .. }) => Err(cx.violation(
-                    *index,
-                    "no leader long after the last change, although this member could lead",
-                )),
+                Some(Candidate { index, .. }) => {
+                    cx.fail(*index, "no leader long after the last change, although this member could lead")
+                }
                 None => Ok(()),
             };
         };
 
         let highest = candidates.first().map(|candidate| candidate.index);
         if cx.config.election.mode == ElectionMode::Bully && highest != Some(leader) {
-            return Err(cx.violation(leader, "this member leads, but is not the highest candidate"));
+            return cx.fail(leader, "this member leads, but is not the highest candidate");
         }
 
         let id = cx.world.id(leader);
@@ -131,7 +130,7 @@ impl Leaders {
             if !follows {
                 let text =
                     format!("this member reports \"{leadership}\", but {leader} leads with token {token}");
-                return Err(cx.violation(*index, text));
+                return cx.fail(*index, text);
             }
         }
         Ok(())
@@ -148,7 +147,7 @@ impl Check<CheckContext<'_>> for Leaders {
             Happening::Notice { node, notice: Notice::Leadership(leadership) } => {
                 let previous = self.notified.insert(node, *leadership);
                 if previous == Some(*leadership) {
-                    return Err(cx.violation(node, format!("duplicate notice \"{leadership}\"")));
+                    return cx.fail(node, format!("duplicate notice \"{leadership}\""));
                 }
 
                 if let Some(Leadership::Leading { token }) = previous
@@ -160,7 +159,7 @@ impl Check<CheckContext<'_>> for Leaders {
                 }
                 if self.is_stable(cx.bounds.agreement, cx) {
                     let text = format!("notice \"{leadership}\", long after the last change");
-                    return Err(cx.violation(node, text));
+                    return cx.fail(node, text);
                 }
             }
             Happening::Command { command, .. } if super::changes_candidates(command) => {

@@ -73,7 +73,7 @@ impl LockProgress {
         if !members.iter().any(|index| super::token(*index, cx).is_some()) {
             let candidate = Leaders::any_candidate(&members, cx).filter(|_| !cx.is_excused(tiny_limits));
             let text = "no leader without a fault, although this voter has a quorum";
-            return candidate.map_or(Ok(()), |node| Err(cx.violation(node, text)));
+            return candidate.map_or(Ok(()), |node| cx.fail(node, text));
         }
 
         cx.count_evaluation();
@@ -85,10 +85,10 @@ impl LockProgress {
             let was_rejected =
                 self.rejected.get(&(name.clone(), *node)).is_some_and(|at| cx.at <= *at + lease * 2);
             if is_late && !cx.is_excused(Exemption::TinyLimits.when(was_rejected)) {
-                return Err(cx.violation(
+                return cx.fail(
                     *node,
                     format!("lock {name} is free but not granted after {waited:.1?} without a fault"),
-                ));
+                );
             }
         }
         Ok(())
@@ -100,7 +100,7 @@ impl Check<CheckContext<'_>> for LockProgress {
         let fail_if_steady = |node: Index, exemption: Option<Exemption>, text: String| {
             let is_steady = steady(cx).is_some_and(|steady| steady.members.contains(&node));
             let is_violation = is_steady && !cx.is_excused(cx.tiny_limits(node).or(exemption));
-            if is_violation { Err(cx.violation(node, text)) } else { Ok(()) }
+            if is_violation { cx.fail(node, text) } else { Ok(()) }
         };
 
         if let Some((node, name)) = super::lock_request(event) {

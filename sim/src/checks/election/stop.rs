@@ -64,10 +64,10 @@ impl TimeToStop {
                 }
                 let early = former.stops_by.since(cx.at);
                 let former = former.node;
-                Err(cx.violation(
+                cx.fail(
                     node,
                     format!("lock {name} granted {early:.1?} before {former} has had its time to stop"),
-                ))
+                )
             }
             _ => Ok(()),
         }

@@ -89,10 +89,10 @@ fn verify(index: Index, node: &Node, cursor: Cursor, cx: &CheckContext<'_>) -> R
     let show = |version: Option<&Version>| version.map_or_else(|| "absent".to_owned(), Version::to_string);
     let live = show(live.get(key));
     let stored = show(stored.get(key));
-    Err(cx.violation(
+    cx.fail(
         index,
         format!("disk is behind after `persist_after`: {key} is {live} in memory, {stored} on disk"),
-    ))
+    )
 }
 
 impl Check<CheckContext<'_>> for Durability {

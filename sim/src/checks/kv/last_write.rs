@@ -49,7 +49,7 @@ impl LastWrite {
             && is_alone()
         {
             cx.count_evaluation();
-            return Err(cx.violation(node, "accepted a conditional write before contacting any member"));
+            return cx.fail(node, "accepted a conditional write before contacting any member");
         }
         Ok(())
     }
@@ -90,7 +90,7 @@ impl LastWrite {
             cx.count_evaluation();
             let shown = kv.entry(key).map(|entry| entry.version);
             if !shown.map_or_else(|| self.is_removed_since(key, seen.epoch), |shown| shown >= *seen) {
-                return Err(cx.violation(node, format!("lost {key}, which it had at {seen}")));
+                return cx.fail(node, format!("lost {key}, which it had at {seen}"));
             }
         }
         Ok(())
@@ -112,13 +112,13 @@ impl LastWrite {
             let Some(value) = value else { continue };
             cx.count_evaluation();
             if !self.values.contains(&(key.clone().into_owned(), hash_bytes(&value.bytes))) {
-                return Err(cx.violation(node, format!("{key} has a value that was never written")));
+                return cx.fail(node, format!("{key} has a value that was never written"));
             }
 
             let seen = reader.seen.entry(key.clone().into_owned()).or_default();
             if value.version < *seen {
                 let text = format!("{key} went back to {}, after {seen}", value.version);
-                return Err(cx.violation(node, text));
+                return cx.fail(node, text);
             }
             *seen = value.version;
         }
@@ -173,7 +173,7 @@ impl Check<CheckContext<'_>> for LastWrite {
                 };
                 if !is_later {
                     let text = format!("wrote {key} at {timestamp}, but still shows the previous value");
-                    return Err(cx.violation(*node, text));
+                    return cx.fail(*node, text);
                 }
             }
         }

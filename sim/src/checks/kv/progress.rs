@@ -90,10 +90,10 @@ impl WriteProgress {
         }
         let key = write.key;
         let elapsed = cx.at.since(write.at);
-        Err(cx.violation(
+        cx.fail(
             missing,
             format!("write of {key} by {writer} has not arrived after {elapsed:.1?} without a fault"),
-        ))
+        )
     }
 }
 

@@ -46,11 +46,11 @@ impl Check<CheckContext<'_>> for Shared {
                 let differs = missing(reference, other).or_else(|| missing(other, reference));
                 if let Some(Entry { key, version, .. }) = differs {
                     let text = format!("{key} at {version} differs between this member and {first}");
-                    return Err(cx.violation(node, text));
+                    return cx.fail(node, text);
                 }
                 if reference.fingerprint() != other.fingerprint() {
                     let text = format!("the KV root hash differs between this member and {first}");
-                    return Err(cx.violation(node, text));
+                    return cx.fail(node, text);
                 }
             }
         }

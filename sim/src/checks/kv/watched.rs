@@ -60,7 +60,7 @@ impl Check<CheckContext<'_>> for KvWatched {
             let missed = shown.iter().find(|(key, value)| known.get(*key) != Some(value));
             let missed = missed.or_else(|| known.iter().find(|(key, _)| !shown.contains_key(*key)));
             if let Some((key, _)) = missed {
-                return Err(cx.violation(*node, format!("no change notice for {key}")));
+                return cx.fail(*node, format!("no change notice for {key}"));
             }
         }
         Ok(())

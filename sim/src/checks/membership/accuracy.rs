@@ -50,7 +50,7 @@ impl Check<CheckContext<'_>> for Accuracy {
             "{id} is marked down although it is running, and no partition, pause, restart, address \
              change or high loss has affected either member {since}"
         );
-        Err(cx.violation(observer, text))
+        cx.fail(observer, text)
     }
 }
 

@@ -27,7 +27,7 @@ impl Agreement {
                     "wrong view: it is missing the reachable members {missing:?}, and wrongly \
                      considers {unexpected:?} alive"
                 );
-                return Err(cx.violation(*observer, text));
+                return cx.fail(*observer, text);
             }
         }
 
@@ -37,7 +37,7 @@ impl Agreement {
             if other != root {
                 let text =
                     format!("its root hashes differ from those of {first}, long after the last change");
-                return Err(cx.violation(node, text));
+                return cx.fail(node, text);
             }
         }
         Ok(())

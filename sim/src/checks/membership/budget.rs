@@ -192,7 +192,7 @@ impl Check<CheckContext<'_>> for Budget {
         let mtu = usize::from(cx.config.mtu);
         if bytes.len() > mtu {
             let text = format!("sent a datagram of {} bytes, above the mtu of {mtu}", bytes.len());
-            return Err(cx.violation(from, text));
+            return cx.fail(from, text);
         }
 
         cx.count_evaluation();

@@ -56,7 +56,7 @@ impl Completeness {
                 let text = format!(
                     "{id} crashed at {since}, but is still {state:?} here after the bound of {bound:.1?}"
                 );
-                return Err(cx.violation(observer, text));
+                return cx.fail(observer, text);
             }
         }
         Ok(())

@@ -71,7 +71,7 @@ impl Check<CheckContext<'_>> for DuplicateId {
                          in epoch {} since they met",
                         conflict.epochs
                     );
-                    return Err(cx.violation(node, text));
+                    return cx.fail(node, text);
                 }
             }
             _ => {}
@@ -92,7 +92,7 @@ impl Check<CheckContext<'_>> for DuplicateId {
                 cx.count_evaluation();
                 if !conflict.reported.contains(stopped) {
                     let text = format!("stopped without reporting the other process with the id {id}");
-                    return Err(cx.violation(*stopped, text));
+                    return cx.fail(*stopped, text);
                 }
             }
 
@@ -110,7 +110,7 @@ impl Check<CheckContext<'_>> for DuplicateId {
                 "and one reported the other"
             };
             let text = format!("two processes with the id {id} keep running, {reported}");
-            return Err(cx.violation(*first, text));
+            return cx.fail(*first, text);
         }
         Ok(())
     }

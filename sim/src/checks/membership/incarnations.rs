@@ -44,7 +44,7 @@ impl Incarnations {
         let Some(before) = before else { return Ok(()) };
         if now < before {
             let text = format!("its own incarnation fell from {before} to {now}");
-            return Err(cx.violation(index, text));
+            return cx.fail(index, text);
         }
         Ok(())
     }
@@ -68,13 +68,13 @@ impl Incarnations {
         let issued = self.issued.get(&id).and_then(|epochs| epochs.get(&incarnation.epoch));
         if !cx.world.processes(id).is_empty() && issued.is_none_or(|counter| *counter < incarnation.counter) {
             let text = format!("shows {id} at {incarnation}, which {id} never had");
-            return Err(cx.violation(observer, text));
+            return cx.fail(observer, text);
         }
 
         let reported = self.reported.entry((observer, id)).or_insert(incarnation);
         if incarnation < *reported {
             let text = format!("the incarnation it shows for {id} fell from {reported} to {incarnation}");
-            return Err(cx.violation(observer, text));
+            return cx.fail(observer, text);
         }
         *reported = incarnation;
 

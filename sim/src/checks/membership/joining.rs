@@ -80,7 +80,7 @@ impl Joining {
         if !silent && ours == theirs {
             let text =
                 format!("reported {addr} as part of a different cluster, but {owner} is in the same cluster");
-            return Err(cx.violation(node, text));
+            return cx.fail(node, text);
         }
 
         let both = [node, owner].map(|index| cx.world.joined(index));
@@ -92,7 +92,7 @@ impl Joining {
         if silent && reachable && cx.nodes.is_member(owner) && due <= cx.at {
             let text =
                 format!("reported {addr} as silent, but {owner} has been reachable there since {since}");
-            return Err(cx.violation(node, text));
+            return cx.fail(node, text);
         }
         Ok(())
     }
@@ -158,10 +158,10 @@ impl Joining {
             let bound = cx.bounds.join;
             if misses(other, id) {
                 let text = format!("does not know {id} {bound:.1?} after {id} joined");
-                return Err(cx.violation(other, text));
+                return cx.fail(other, text);
             }
             let text = format!("does not know {} {bound:.1?} after its own join", theirs.id());
-            return Err(cx.violation(joiner, text));
+            return cx.fail(joiner, text);
         }
         Ok(None)
     }
@@ -190,7 +190,7 @@ impl Check<CheckContext<'_>> for Joining {
                 && ours != theirs
             {
                 let text = format!("{} of cluster {theirs} is a member of its cluster {ours}", member.id);
-                return Err(cx.violation(observer, text));
+                return cx.fail(observer, text);
             }
         }
 

@@ -76,7 +76,7 @@ impl Check<CheckContext<'_>> for NoFalseSuspicion {
             "suspects {subject} {bound:.0?} after the last change, although it is running and others \
              reach it"
         );
-        Err(cx.violation(observer, text))
+        cx.fail(observer, text)
     }
 }
 

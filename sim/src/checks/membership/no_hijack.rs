@@ -79,7 +79,7 @@ impl NoHijack {
             exemption,
         ) {
             let text = format!("sends the traffic for {victim} to {to}, which is a spoofer's address");
-            return Err(cx.violation(observer, text));
+            return cx.fail(observer, text);
         }
         Ok(())
     }

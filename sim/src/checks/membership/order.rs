@@ -113,13 +113,13 @@ impl Check<CheckContext<'_>> for Order {
         let Some(after) = next_state(before.map(|reported| reported.state), change) else {
             let before = before.map_or("unknown".to_owned(), |reported| format!("{:?}", reported.state));
             let text = format!("reported {change:?} of {}, which was {before}", member.id);
-            return Err(cx.violation(observer, text));
+            return cx.fail(observer, text);
         };
 
         let now = Told::of(member);
         if let Some(actual) = contradiction(before, change, now) {
             let text = format!("reported {change:?} of {}, but it was {actual}", member.id);
-            return Err(cx.violation(observer, text));
+            return cx.fail(observer, text);
         }
 
         // A live member is reported as Left if the application has vetoed it, or if a closed roster does not
@@ -133,7 +133,7 @@ impl Check<CheckContext<'_>> for Order {
         match after {
             Some(after) if now.state != after && !veto => {
                 let text = format!("reported {change:?} of {}, but shows it as {:?}", member.id, now.state);
-                return Err(cx.violation(observer, text));
+                return cx.fail(observer, text);
             }
             Some(_) if !veto => _ = self.reported.insert(key, now),
             Some(_) | None => _ = self.reported.remove(&key),
@@ -155,14 +155,14 @@ impl Check<CheckContext<'_>> for Order {
             };
             if !shown.is_some_and(agrees) {
                 let text = format!("its last notice made {id} {reported:?}, but it shows {shown:?}");
-                return Err(cx.violation(*observer, text));
+                return cx.fail(*observer, text);
             }
         }
 
         for observer in cx.world.indices().filter(|node| cx.world.joined(*node).is_some()) {
             for id in cx.nodes.live(observer) {
                 if !self.reported.contains_key(&(observer, id)) {
-                    return Err(cx.violation(observer, format!("shows {id}, but never reported it")));
+                    return cx.fail(observer, format!("shows {id}, but never reported it"));
                 }
             }
         }

@@ -43,7 +43,7 @@ impl Check<CheckContext<'_>> for Reflection {
                          {allowance}",
                         bytes.len()
                     );
-                    return Err(cx.violation(from, text));
+                    return cx.fail(from, text);
                 };
                 *allowance = remaining;
             }

@@ -46,7 +46,7 @@ impl Check<CheckContext<'_>> for Refutation {
              since before {since}",
             member.id, member.id
         );
-        Err(cx.violation(observer, text))
+        cx.fail(observer, text)
     }
 
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
@@ -63,7 +63,7 @@ impl Check<CheckContext<'_>> for Refutation {
                 && cx.nodes.view(*observer, *id) == Some(MemberState::Suspect)
             {
                 let text = format!("has suspected {id} since {since}, longer than the bound of {bound:.1?}");
-                return Err(cx.violation(*observer, text));
+                return cx.fail(*observer, text);
             }
         }
         Ok(())

@@ -51,7 +51,7 @@ impl Check<CheckContext<'_>> for NoResurrection {
                         "{} is {change:?} at {}, and was Down or Left at {dead_incarnation}",
                         member.id, member.incarnation
                     );
-                    return Err(cx.violation(observer, text));
+                    return cx.fail(observer, text);
                 }
             }
             _ => {}

@@ -53,7 +53,7 @@ impl Stability {
         let damped = returns.iter().filter(|(_, is_needed)| !is_needed).count();
         if returns.len() > RETURNS_MAX && !cx.is_excused(Exemption::NeededVoter.when(damped <= RETURNS_MAX)) {
             let text = format!("{id} has returned {} times within a minute", returns.len());
-            return Err(cx.violation(observer, text));
+            return cx.fail(observer, text);
         }
         Ok(())
     }
@@ -118,7 +118,7 @@ impl Stability {
                     accusers.len(),
                     healthy.len()
                 );
-                return Err(cx.violation(*accusers[0], text));
+                return cx.fail(*accusers[0], text);
             }
         }
         Ok(())

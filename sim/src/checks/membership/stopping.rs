@@ -55,21 +55,21 @@ impl Stopping {
                     "it {verb} another process with the id {id}, whose boot is {other:x}, but none \
                      has run in the last {window:?}"
                 );
-                Err(cx.violation(node, text))
+                cx.fail(node, text)
             }
             Notice::NameTaken { .. } => {
                 cx.count_evaluation();
                 if cx.world.has_duplicate_since(node, cx.at - REPORT_WINDOW) {
                     return Ok(());
                 }
-                Err(cx.violation(node, format!("gave up the id {id}, but no other process has it")))
+                cx.fail(node, format!("gave up the id {id}, but no other process has it"))
             }
             Notice::Removed => {
                 cx.count_evaluation();
                 if cx.world.is_removed(id) {
                     return Ok(());
                 }
-                Err(cx.violation(node, format!("stopped as removed, but no member removed {id}")))
+                cx.fail(node, format!("stopped as removed, but no member removed {id}"))
             }
             _ => Ok(()),
         }
@@ -96,7 +96,7 @@ impl Stopping {
         let is_domain_inactive =
             cx.node(node).is_some_and(|node_state| node_state.quorum().reason() == Reason::InactiveDomain);
         if boot.is_none() && former.is_some() && !is_domain_inactive && cx.world.joined(node).is_some() {
-            return Err(cx.violation(node, "stopped without notifying its application"));
+            return cx.fail(node, "stopped without notifying its application");
         }
         Ok(())
     }

@@ -71,7 +71,7 @@ impl Lives {
                      present",
                     quorum.life()
                 );
-                return Err(cx.violation(index, text));
+                return cx.fail(index, text);
             }
         }
         self.last_followed.insert(origin, cx.at);
@@ -168,7 +168,7 @@ impl Check<CheckContext<'_>> for Lives {
                     "is in generation {expected}, but {other} is in generation {}",
                     generation_of(*other, cx)
                 );
-                return Err(cx.violation(*first, text));
+                return cx.fail(*first, text);
             }
         }
         Ok(())

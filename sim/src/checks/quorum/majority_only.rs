@@ -52,7 +52,7 @@ impl MajorityOnly {
             && members.iter().any(follows)
         {
             let text = format!("has the roster {}, but {other} has {}", version(&index), version(other));
-            return Err(cx.violation(index, text));
+            return cx.fail(index, text);
         }
 
         let Some(quorum) = cx.node(index).map(bruit_core::Node::quorum) else { return Ok(()) };
@@ -85,7 +85,7 @@ impl MajorityOnly {
                 tally.up,
                 tally.voters
             );
-            return Err(cx.violation(index, text));
+            return cx.fail(index, text);
         }
         Ok(())
     }

@@ -55,7 +55,7 @@ impl RosterNotices {
                 && node.quorum().roster().is_some_and(|roster| is_followed_by_old_release(roster, cx));
             if cx.finds(!archived.contains(&before), Exemption::OldReleaseRoster.when(is_from_old_release)) {
                 let text = format!("moved from generation {before} to {generation} without a notice");
-                return Err(cx.violation(index, text));
+                return cx.fail(index, text);
             }
         }
 
@@ -67,10 +67,8 @@ impl RosterNotices {
 
         let since = *reported.unverified_since.get_or_insert(now);
         if was_ticked && !reported.has_reported_unverified && since + cx.config.quorum.timeout < now {
-            return Err(cx.violation(
-                index,
-                "its roster is unverified, and no notice names the voters that it waits for",
-            ));
+            return cx
+                .fail(index, "its roster is unverified, and no notice names the voters that it waits for");
         }
         Ok(())
     }

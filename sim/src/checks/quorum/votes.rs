@@ -22,9 +22,7 @@ impl Check<CheckContext<'_>> for Votes {
             Happening::Notice { node, notice: Notice::Standing { standing, .. } } => {
                 cx.count_evaluation();
                 if self.notified.insert(node, *standing) == Some(*standing) {
-                    return Err(
-                        cx.violation(node, format!("duplicate notice of the quorum state {standing}"))
-                    );
+                    return cx.fail(node, format!("duplicate notice of the quorum state {standing}"));
                 }
             }
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {

@@ -103,7 +103,7 @@ impl KeptCopies {
                 let text = format!(
                     "erased its copy of the acknowledged write of {key}, outside an announced recovery"
                 );
-                return Err(cx.violation(node, text));
+                return cx.fail(node, text);
             }
         }
         Ok(())

@@ -44,7 +44,7 @@ impl JustifiedOutages {
         if is_justified {
             return Ok(());
         }
-        Err(cx.violation(index, format!("no fault explains the state of the registers: {state}")))
+        cx.fail(index, format!("no fault explains the state of the registers: {state}"))
     }
 }
 

@@ -90,7 +90,7 @@ impl RegisterProgress {
             Err(error @ (RegisterError::Unavailable(_) | RegisterError::Unknown))
                 if self.must_succeed(node, cx) && !cx.is_excused(exemption) =>
             {
-                return Err(cx.violation(node, format!("register request failed without a fault: {error}")));
+                return cx.fail(node, format!("register request failed without a fault: {error}"));
             }
             _ if is_committed(result) => self.on_commit(node, cx),
             _ => {}

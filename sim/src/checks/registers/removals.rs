@@ -53,7 +53,7 @@ impl SafeRemovals {
             return Ok(());
         }
         let text = format!("removed a voter, although {failed} of the other {} cannot write", voters.len());
-        Err(cx.violation(index, text))
+        cx.fail(index, text)
     }
 }
 

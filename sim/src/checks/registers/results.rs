@@ -60,7 +60,7 @@ impl OneResult {
         if waited <= request_timeout(node, cx) || cx.nodes.next_wake(node).is_some_and(|wake| wake <= now) {
             return Ok(());
         }
-        Err(cx.violation(node, format!("register request {} has no result after {waited:.1?}", oldest.id.0)))
+        cx.fail(node, format!("register request {} has no result after {waited:.1?}", oldest.id.0))
     }
 }
 
@@ -85,7 +85,7 @@ impl Check<CheckContext<'_>> for OneResult {
                 // A snapshot contains the requests that its original had in flight.
                 if matches != 1 && !cx.is_excused(cx.snapshot(node)) {
                     let text = format!("result for register request {}, which is not pending", id.0);
-                    return Err(cx.violation(node, text));
+                    return cx.fail(node, text);
                 }
             }
             Happening::Delivered { to, bytes, .. } => {

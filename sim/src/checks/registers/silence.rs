@@ -38,7 +38,7 @@ impl RegisterSilence {
             return Ok(());
         }
         let Some(last_work) = self.last_work else {
-            return Err(cx.violation(node, "register message or write before the first request"));
+            return cx.fail(node, "register message or write before the first request");
         };
 
         let is_steady = cx.nodes.loss_ppm() == 0 && steady_for_registers(cx.at - settle_time, cx).is_some();

@@ -73,10 +73,8 @@ impl Check<CheckContext<'_>> for KeyMismatch {
 
             cx.count_evaluation();
             if !self.has_reported(cx, a, b) && !self.has_reported(cx, b, a) {
-                return Err(cx.violation(
-                    a,
-                    format!("shares no encryption key with {b}, and neither member reported it"),
-                ));
+                return cx
+                    .fail(a, format!("shares no encryption key with {b}, and neither member reported it"));
             }
         }
         Ok(())

@@ -36,7 +36,7 @@ impl Check<CheckContext<'_>> for KeyringConvergence {
             for (new, rotation) in keyring.into_iter().flat_map(|keyring| keyring.rotations()) {
                 cx.count_evaluation();
                 if let Some(other) = members.iter().find(|other| is_missing_key(cx, **other, new)) {
-                    return Err(cx.violation(*other, format!("is missing the new key {new} of {index}")));
+                    return cx.fail(*other, format!("is missing the new key {new} of {index}"));
                 }
 
                 let age = Duration::from_secs(unix_secs(cx.at).saturating_sub(rotation.since));
@@ -48,9 +48,7 @@ impl Check<CheckContext<'_>> for KeyringConvergence {
                     });
                 let is_overdue = |old: &KeyId| must_be_retired && can_decrypt(cx, *index, *old) == Some(true);
                 if let Some(old) = rotation.replaces.iter().find(is_overdue) {
-                    return Err(
-                        cx.violation(*index, format!("the key {old} was replaced, but is still accepted"))
-                    );
+                    return cx.fail(*index, format!("the key {old} was replaced, but is still accepted"));
                 }
             }
         }

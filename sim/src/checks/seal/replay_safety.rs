@@ -60,7 +60,7 @@ impl Check<CheckContext<'_>> for ReplaySafety {
             Happening::Notice { node, notice: Notice::Delivered { .. } }
                 if self.is_replaying_at(node) && !cx.is_excused(self.exemption) =>
             {
-                return Err(cx.violation(node, "a replayed datagram delivered a broadcast"));
+                return cx.fail(node, "a replayed datagram delivered a broadcast");
             }
             Happening::Handled { node } if self.is_replaying_at(node) => {
                 let Some((_, mut baseline, sender)) = self.before.take() else { return Ok(()) };
@@ -74,7 +74,7 @@ impl Check<CheckContext<'_>> for ReplaySafety {
 
                 if cx.finds(after.as_ref() != Some(&before), self.exemption) {
                     let text = format!("a replayed datagram has changed {before:?} to {after:?}");
-                    return Err(cx.violation(node, text));
+                    return cx.fail(node, text);
                 }
             }
             _ => {}

@@ -21,15 +21,13 @@ impl Check<CheckContext<'_>> for Sealed {
         let mtu = usize::from(node.config().mtu);
         if bytes.len() > mtu {
             let text = format!("an encrypted datagram has {} bytes, above the mtu of {mtu}", bytes.len());
-            return Err(cx.violation(from, text));
+            return cx.fail(from, text);
         }
 
         let must_encrypt = node.keyring().is_some_and(|keyring: &Keyring| !keyring.reads_unsealed());
         let is_encrypted = describe(bytes).is_ok_and(|datagram| datagram.key != KeyId::UNSEALED);
         if must_encrypt && !is_encrypted {
-            return Err(
-                cx.violation(from, "sent an unencrypted datagram, although its key file requires encryption")
-            );
+            return cx.fail(from, "sent an unencrypted datagram, although its key file requires encryption");
         }
         Ok(())
     }

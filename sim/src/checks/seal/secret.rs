@@ -53,7 +53,7 @@ impl Check<CheckContext<'_>> for Secret {
 
         cx.count_evaluation();
         if self.appears_in(bytes) {
-            return Err(cx.violation(from, "an encryption key appears in a datagram"));
+            return cx.fail(from, "an encryption key appears in a datagram");
         }
         Ok(())
     }
@@ -67,7 +67,7 @@ impl Check<CheckContext<'_>> for Secret {
             let Some(node) = cx.node(index) else { continue };
             cx.count_evaluation();
             if self.appears_in(&node.to_bytes()) {
-                return Err(cx.violation(index, "an encryption key appears in the serialised node"));
+                return cx.fail(index, "an encryption key appears in the serialised node");
             }
         }
         Ok(())

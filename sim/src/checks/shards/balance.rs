@@ -171,7 +171,7 @@ impl Check<CheckContext<'_>> for Balance {
             if cx.finds(fault.is_some(), cx.tiny_limits(views[0].0))
                 && let Some((node, text)) = fault
             {
-                return Err(cx.violation(node, format!("long after the last change, {text}")));
+                return cx.fail(node, format!("long after the last change, {text}"));
             }
         }
         Ok(())
@@ -232,7 +232,7 @@ impl Check<CheckContext<'_>> for FewMoves {
                 if cx.finds(is_excessive, cx.tiny_limits(node)) {
                     let text =
                         format!("{} shards of {set} have moved, but {} suffice", moves.made, moves.minimum);
-                    return Err(cx.violation(node, text));
+                    return cx.fail(node, text);
                 }
             }
             _ => {}

@@ -48,9 +48,7 @@ impl Check<CheckContext<'_>> for OneOwner {
         if cx.finds(other.is_some(), exemption)
             && let Some(other) = other
         {
-            return Err(
-                cx.violation(node, format!("two owners: gains shard {shard} of {set}, which {other} owns"))
-            );
+            return cx.fail(node, format!("two owners: gains shard {shard} of {set}, which {other} owns"));
         }
         Ok(())
     }
@@ -148,7 +146,7 @@ impl Check<CheckContext<'_>> for TimeToFinish {
                     let early = stops_by.since(cx.at);
                     let text =
                         format!("gains shard {} {early:.1?} before {former} has had its time to stop", key.2);
-                    return Err(cx.violation(node, text));
+                    return cx.fail(node, text);
                 }
             }
             _ => {}

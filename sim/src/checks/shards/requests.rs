@@ -37,9 +37,7 @@ impl Check<CheckContext<'_>> for TakenOnce {
         cx.count_evaluation();
 
         match self.0.insert(serial, node).filter(|_| !cx.is_excused(exemption(cx))) {
-            Some(first) => {
-                Err(cx.violation(node, format!("takes request {serial}, which {first} has taken")))
-            }
+            Some(first) => cx.fail(node, format!("takes request {serial}, which {first} has taken")),
             None => Ok(()),
         }
     }
@@ -63,9 +61,7 @@ impl Check<CheckContext<'_>> for TakenByOwner {
         let set = cx.node(node).and_then(|node| node.shards(&self.set));
         match set.and_then(|set| set.token(set.shard_of(&request.key), cx.nodes.local_now(node))) {
             Some(_) => Ok(()),
-            None => {
-                Err(cx.violation(node, format!("takes request {} without its shard's token", request.id)))
-            }
+            None => cx.fail(node, format!("takes request {} without its shard's token", request.id)),
         }
     }
 }
@@ -131,7 +127,7 @@ impl Check<CheckContext<'_>> for TrueResults {
 
         cx.count_evaluation();
         match fault.filter(|_| !cx.is_excused(exemption(cx))) {
-            Some(text) => Err(cx.violation(node, text)),
+            Some(text) => cx.fail(node, text),
             None => Ok(()),
         }
     }

@@ -35,7 +35,7 @@ impl Check<CheckContext<'_>> for Causality {
                 cx.count_evaluation();
                 if !cx.nodes.passes(from, owner) {
                     let text = format!("its datagram to {owner} crossed a partition");
-                    return Err(cx.violation(from, text));
+                    return cx.fail(from, text);
                 }
             }
             Happening::Delivered { from, to, sent, damaged: false, .. } => {
@@ -47,7 +47,7 @@ impl Check<CheckContext<'_>> for Causality {
                         "received a datagram that {from} sent at {sent}, sooner than the {delay_min:?} \
                          minimum delay of the link"
                     );
-                    return Err(cx.violation(to, text));
+                    return cx.fail(to, text);
                 }
             }
             _ => {}

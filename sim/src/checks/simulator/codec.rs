@@ -44,7 +44,7 @@ impl Check<CheckContext<'_>> for Codec {
         let mtu = usize::from(node.config().mtu);
         if bytes.len() > mtu {
             let text = format!("sent a datagram of {} bytes, above its mtu of {mtu}", bytes.len());
-            return Err(cx.violation(*from, text));
+            return cx.fail(*from, text);
         }
         self.round_trip(bytes).map_err(|text| cx.violation(*from, text))
     }

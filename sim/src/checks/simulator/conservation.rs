@@ -36,7 +36,7 @@ impl Conservation {
                 let in_flight = self.in_flight.entry(from).or_insert(0);
                 let Some(remaining) = in_flight.checked_sub(1) else {
                     let text = format!("a datagram from {from} arrived or was lost, but none is in flight");
-                    return Err(cx.violation(from, text));
+                    return cx.fail(from, text);
                 };
                 *in_flight = remaining;
             }

@@ -38,7 +38,7 @@ impl Check<CheckContext<'_>> for SendRate {
         }
 
         let last = describe(bytes).map_or("undecodable".to_owned(), |datagram| datagram.to_string());
-        Err(cx.violation(from, format!("sent {sent} datagrams in this second; the last was {last}")))
+        cx.fail(from, format!("sent {sent} datagrams in this second; the last was {last}"))
     }
 }
 

@@ -73,7 +73,7 @@ impl Check<CheckContext<'_>> for Silence {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match Self::acting_process(event).map(|node| (node, cx.nodes.status(node))) {
             Some((node, status @ (Status::Crashed | Status::Paused))) => {
-                return Err(cx.violation(node, format!("is active while {status:?}")));
+                return cx.fail(node, format!("is active while {status:?}"));
             }
             Some((_, Status::Running)) => cx.count_evaluation(),
             None => {}

@@ -47,10 +47,10 @@ impl Check<CheckContext<'_>> for Copies {
                 .or(Exemption::ResumedSnapshot.when(self.resumed_epochs.contains(&(owner, version.epoch))));
             let (known, first) = *self.known.entry((owner, version)).or_insert((fingerprint, node));
             if cx.finds(known != fingerprint, exemption) {
-                return Err(cx.violation(
+                return cx.fail(
                     node,
                     format!("its replica of {owner}'s map at {version} differs from that of {first}"),
-                ));
+                );
             }
         }
         Ok(())
@@ -74,7 +74,7 @@ impl Check<CheckContext<'_>> for Copies {
                             original.len(),
                             replica.len()
                         );
-                        return Err(cx.violation(*reader, text));
+                        return cx.fail(*reader, text);
                     }
                 }
             }

@@ -29,7 +29,7 @@ impl CurrentMaps {
         // Check the member's epoch too, because gossip can announce a new process's epoch before its record
         // arrives.
         if belongs_to_other_boot(value.version.epoch) || belongs_to_other_boot(member.incarnation.epoch) {
-            return Err(cx.violation(reader, format!("shows {owner} with the map of a different process")));
+            return cx.fail(reader, format!("shows {owner} with the map of a different process"));
         }
         Ok(())
     }

@@ -70,7 +70,7 @@ impl MapValidity {
             let is_written =
                 self.written.contains(&(owner, key.clone().into_owned(), hash_bytes(&value.bytes)));
             if cx.finds(!is_written, exemption) {
-                return Err(cx.violation(node, format!("{owner} never wrote the value of {key}")));
+                return cx.fail(node, format!("{owner} never wrote the value of {key}"));
             }
 
             // A withheld value has no version of its own, and may arrive after the owner's new writes to other
@@ -82,7 +82,7 @@ impl MapValidity {
             }
             if value.version < *seen && !cx.is_excused(exemption) {
                 let text = format!("{key} of {owner} went back to version {}, after {seen}", value.version);
-                return Err(cx.violation(node, text));
+                return cx.fail(node, text);
             }
             *seen = value.version;
         }

@@ -152,7 +152,7 @@ impl BootHistory {
                     let text = format!(
                         "restarted at incarnation {now}, but {observer} knew an earlier boot at {highest}"
                     );
-                    return Err(cx.violation(index, text));
+                    return cx.fail(index, text);
                 }
             }
 
@@ -161,7 +161,7 @@ impl BootHistory {
                     "restarted at incarnation {now}, but an earlier boot was known at the same \
                      incarnation"
                 );
-                return Err(cx.violation(index, text));
+                return cx.fail(index, text);
             }
         }
         Ok(())
