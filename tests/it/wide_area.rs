@@ -244,3 +244,20 @@ fn generated_networks_meet_their_targets() {
     let output = benchmark.args(["0..6", "--light"]).output().expect("the benchmark starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
+
+// Rules C16 and C17.
+#[test]
+#[ignore = "long"]
+fn distant_member_catches_up_after_an_outage() {
+    let networks = [
+        (957_001, "anti-entropy fetches the KV writes of the outage"),
+        (957_106, "the markers of the outage do not limit the rate"),
+        (957_181, "long KV payloads do not overflow a short queue"),
+    ];
+
+    for (seed, rule) in networks {
+        let mut benchmark = std::process::Command::new(env!("CARGO_BIN_EXE_networks"));
+        let output = benchmark.arg(format!("{seed}..{}", seed + 1)).output().expect("the benchmark starts");
+        assert!(output.status.success(), "{rule}: {}", String::from_utf8_lossy(&output.stdout));
+    }
+}

@@ -61,8 +61,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 const PACING_ROUND_TRIP_MIN: Duration = Duration::from_millis(20);
 /// A paced path may always catch up on this much time in one burst.
 const BURST_TIME_MIN: Duration = Duration::from_millis(4);
-/// A new path pauses for this long after its first marker, which lets other paths send theirs.
-const FIRST_MARKER_PAUSE: Duration = Duration::from_millis(1);
 
 /// A position in the stream to one member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -277,13 +275,8 @@ impl Path {
 
     /// Forgets the window, which says nothing about the network any more (RFC 9002, section 7.8).
     fn restart_after_idling(&mut self, now: Time) {
-        let is_recent = now.since(self.sent_at) < SILENCE_MAX * 5;
-        self.window = if is_recent && self.delay.has_queue() {
-            self.window.min(WINDOW_INITIAL)
-        } else {
-            WINDOW_INITIAL
-        };
-        if !is_recent {
+        self.window = WINDOW_INITIAL;
+        if now.since(self.sent_at) >= SILENCE_MAX * 5 {
             self.threshold = None;
             self.limit = RateLimit::default();
         }
@@ -321,8 +314,6 @@ impl Path {
         }
         if self.marked == self.sent.bytes {
             self.polls = self.polls.saturating_add(1);
-        } else if self.marked == 0 && self.delay.base().is_none() {
-            self.resumes_at = now + FIRST_MARKER_PAUSE;
         }
 
         if self.markers.len() == MARKERS_MAX {
@@ -395,9 +386,6 @@ impl Path {
         self.delay = Delay::default();
         self.limit = RateLimit::default();
         self.clear_in_flight(now);
-
-        // The path must not pause for a first marker.
-        self.delay.seed(|| Some(Duration::ZERO));
     }
 }
 
@@ -406,23 +394,26 @@ impl Path {
     /// Handles an echo, and returns its round trip. Returns `None` if no marker has this tag. `paths` is the
     /// number of paths on which this node is sending.
     pub(crate) fn on_marker_echo(&mut self, tag: u32, paths: usize, now: Time) -> Option<Duration> {
-        let index = self.markers.iter().position(|marker| marker.tag == tag)?;
-        let marker = self.markers.remove(index)?;
+        let mut overtaken = self.markers.iter().position(|marker| marker.tag == tag)?;
+        let marker = self.markers.remove(overtaken)?;
         let sample = now.since(marker.sent);
+        if self.limit.ends_outage(marker.size, overtaken, now) {
+            self.resume_after_outage(core::mem::take(&mut overtaken), sample);
+        }
+
         self.delay.measure(sample, marker.in_flight <= WINDOW_MIN);
         self.polls = 0;
         self.progress_at = now;
 
         let acknowledged = marker.position.bytes.saturating_sub(self.passed.bytes);
-        let (lost, last_lost) = self.detect_loss(index, sample, now);
+        let (lost, last_lost) = self.detect_loss(overtaken, sample, now);
         self.black_hole.on_echoed(marker.size);
-        self.limit.lift_after_outage(marker.size, lost, self.sent.bytes, now);
+        self.limit.count_losses_in_a_row(marker.size, lost, now);
 
         let echoed = u32::from(marker.size != DatagramSize::Tiny);
         let feedback =
             Feedback { position: marker.position.bytes, bytes: acknowledged, echoed, lost, sample };
         if let Some(rate) = self.limit.on_echo(feedback, self.sent.bytes, paths, now) {
-            self.delay.forget_jitter();
             self.window = self.window.min(bytes_in(sample * 2, rate).max(WINDOW_INITIAL));
         }
         self.adjust_window(&marker, feedback, last_lost, paths, now);
@@ -431,6 +422,21 @@ impl Path {
         self.passed.transmissions = self.passed.transmissions.max(marker.position.transmissions);
         self.pause_below_one_segment(acknowledged, sample, now);
         Some(sample)
+    }
+
+    /// Discards what an outage has taught the path, and the `lost` oldest markers. Their loss says nothing
+    /// about the capacity, and the route may have changed (RFC 9002, section 5.2).
+    fn resume_after_outage(&mut self, lost: usize, sample: Duration) {
+        for marker in self.markers.drain(..lost) {
+            self.black_hole.on_lost(marker.size);
+        }
+
+        self.limit = RateLimit::default();
+        self.limit.restart(self.sent.bytes);
+        self.delay.rebase(sample);
+        if self.threshold.is_none() {
+            self.window = self.window.max(WINDOW_INITIAL);
+        }
     }
 
     /// Removes the lost markers, and returns their number and the position of the last one. The oldest
@@ -538,8 +544,9 @@ impl Path {
     }
 
     fn grow(&mut self, acknowledged: u64, now: Time) {
-        let is_underused = self.passed.bytes >= self.filled && self.window >= WINDOW_INITIAL;
-        if is_underused || self.limit.suspects_policer() {
+        // A smaller window carries too few markers to clear the suspicion of a policer.
+        let is_underused = self.passed.bytes >= self.filled;
+        if self.window >= WINDOW_INITIAL && (is_underused || self.limit.suspects_policer()) {
             return;
         }
 

@@ -386,6 +386,9 @@ impl Kv {
             let is_available = !is_postponed && !partner.excludes(id, now);
             is_available && peers.keeps_kv(id) && !(is_requesting_sync && peers.compares_recent(id))
         };
+        if is_postponed {
+            self.comparison.sync.postpone(cx);
+        }
         self.comparison.on_tick(|| peers.random_peer(&mut self.rng, is_compared), cx);
 
         while let Some(timer) = self.deadlines.pop_due(cx.now) {

@@ -21,6 +21,11 @@ pub(super) enum DatagramSize {
 }
 
 impl DatagramSize {
+    /// Whether the datagram carried more than a marker and acknowledgements.
+    pub(super) const fn has_data(self) -> bool {
+        matches!(self, Self::Short | Self::Long)
+    }
+
     /// Classifies a datagram by the size of its messages.
     pub(super) const fn of(len: usize) -> Self {
         if len > SHORT_DATAGRAM_BYTES {

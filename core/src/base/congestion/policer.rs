@@ -30,7 +30,7 @@ const LIMITED: Threshold = Threshold { percent: 18, markers: 6 };
 const RUN_MAX: u32 = 2;
 
 /// A policer passes some data. A run of this many lost markers that lasts this long is therefore an outage.
-const OUTAGE_MARKERS: u32 = 12;
+const OUTAGE_MARKERS: usize = 12;
 const OUTAGE_MIN: Duration = Duration::from_secs(2);
 
 /// A loss of this size is heavy even in long runs, provided that there are several.
@@ -55,9 +55,8 @@ const INCREASES: [u64; 8] = [0, 1, 2, 4, 8, 16, 16, 16];
 /// The loss counts as random if this many reductions have not halved it, unless it exceeds the maximum.
 const REDUCTIONS_MAX: u8 = 3;
 const RANDOM_PERCENT_MAX: u32 = 68;
-/// How long the loss counts as random. The time doubles when the conclusion is confirmed.
-const RANDOM_FOR_MIN: Duration = Duration::from_secs(10);
-const RANDOM_FOR_MAX: Duration = Duration::from_secs(80);
+/// How long the loss counts as random.
+const RANDOM_FOR: Duration = Duration::from_secs(10);
 
 /// What one echo shows.
 #[derive(Clone, Copy, Debug)]
@@ -117,10 +116,9 @@ pub(super) struct RateLimit {
     /// When a marker last arrived together with data, and the number of markers that were lost since.
     data_arrived_at: Time,
     lost_in_a_row: u32,
-    /// The loss that does not depend on the rate, until when it applies, and for how long it was assumed.
+    /// The loss that does not depend on the rate, and until when it applies.
     random_percent: u32,
     random_until: Time,
-    random_for: Duration,
 }
 
 impl RateLimit {
@@ -162,22 +160,23 @@ impl RateLimit {
         lost >= threshold.markers && lost * 100 >= (self.interval.echoed + lost) * percent
     }
 
-    /// Lifts the limit when data arrives after an outage. Tiny datagrams can pass while all data is lost, so
-    /// the member need not have counted as unreachable. `size` belongs to the echoed marker.
-    pub(super) fn lift_after_outage(&mut self, size: DatagramSize, lost: u32, sent: u64, now: Time) {
-        self.lost_in_a_row = self.lost_in_a_row.saturating_add(lost);
-        if !matches!(size, DatagramSize::Short | DatagramSize::Long) {
-            return;
-        }
+    /// Whether an echo shows the first data after an outage. Tiny datagrams can pass while all data is lost,
+    /// so the member need not have counted as unreachable. The echoed marker has this `size`, and has
+    /// overtaken others.
+    pub(super) fn ends_outage(&self, size: DatagramSize, overtaken: usize, now: Time) -> bool {
+        size.has_data()
+            && self.lost_in_a_row as usize + overtaken >= OUTAGE_MARKERS
+            && now.since(self.data_arrived_at) >= OUTAGE_MIN
+    }
 
-        let was_outage =
-            self.lost_in_a_row >= OUTAGE_MARKERS && now.since(self.data_arrived_at) >= OUTAGE_MIN;
-        if was_outage && self.is_active() {
-            self.limit = None;
-            self.restart(sent);
+    /// Counts the markers that were lost since data last arrived. `size` belongs to the echoed marker.
+    pub(super) const fn count_losses_in_a_row(&mut self, size: DatagramSize, lost: u32, now: Time) {
+        if size.has_data() {
+            self.data_arrived_at = now;
+            self.lost_in_a_row = 0;
+        } else {
+            self.lost_in_a_row = self.lost_in_a_row.saturating_add(lost);
         }
-        self.data_arrived_at = now;
-        self.lost_in_a_row = 0;
     }
 
     /// Handles an echo, and returns the limit if it was lowered. `sent` is the current send position.
@@ -228,8 +227,7 @@ impl RateLimit {
         let Interval { echoed, lost, .. } = self.interval;
         if earlier.is_some_and(is_unaffected) && lost * 100 <= (echoed + lost) * RANDOM_PERCENT_MAX {
             self.random_percent = percent;
-            self.random_for = (self.random_for * 2).clamp(RANDOM_FOR_MIN, RANDOM_FOR_MAX);
-            self.random_until = now + self.random_for;
+            self.random_until = now + RANDOM_FOR;
             self.limit = None;
             return;
         }
@@ -247,9 +245,6 @@ impl RateLimit {
     }
 
     fn raise(&mut self) {
-        // The estimate is coarse, so it follows a falling loss rate only slowly.
-        self.random_percent -= self.random_percent.saturating_sub(self.interval.loss_percent()) / 4;
-
         self.limit = self.limit.and_then(|limit| {
             let increase = INCREASES.get(usize::from(limit.increases))?;
             let rate = limit.rate.saturating_add(limit.rate / 16 * increase);

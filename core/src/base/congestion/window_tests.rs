@@ -75,16 +75,6 @@ fn idle_path_restarts_from_the_initial_window() {
 }
 
 #[test]
-fn short_pause_does_not_raise_the_window_of_a_path_with_a_queue() {
-    let window_after = |idle| {
-        let mut path = path(10, WINDOW_MIN).measuring(50);
-        path.transmit(KIB, START + idle);
-        path.window
-    };
-    assert_eq!([SILENCE_MAX, SILENCE_MAX * 5].map(window_after), [WINDOW_MIN, WINDOW_INITIAL]);
-}
-
-#[test]
 fn only_a_long_path_is_paced() {
     let is_open_after_burst = |round_trip| {
         let mut path = path(round_trip, 100 * KIB);
@@ -99,14 +89,6 @@ fn window_grows_only_if_it_is_full_or_pacing_holds_data_back() {
     assert_eq!(path(10, 100 * KIB).window_after_round(50 * KIB, 1), 100 * KIB);
     assert_eq!(path(10, 100 * KIB).window_after_round(100 * KIB, 1), 200 * KIB);
     assert_eq!(path(100, 100 * KIB).window_after_round(50 * KIB, 1), 150 * KIB);
-}
-
-#[test]
-fn new_path_pauses_after_its_first_marker() {
-    let mut path = Path::default();
-    path.transmit(KIB, START);
-    path.on_marker(1, START);
-    assert!(!path.is_open(START) && path.is_open(START + FIRST_MARKER_PAUSE));
 }
 
 #[test]
@@ -203,23 +185,19 @@ fn growth_accelerates_while_there_is_no_queue() {
 }
 
 #[test]
-fn window_does_not_grow_while_a_policer_is_suspected() {
-    let mut path = path(10, WINDOW_INITIAL);
-    let feedback = Feedback { position: 1, bytes: 1, echoed: 1, lost: 5, sample: ms(10) };
-    path.limit.on_echo(feedback, 1, 1, START);
-    assert_eq!(path.window_after_round(WINDOW_INITIAL, 1), WINDOW_INITIAL);
+fn only_a_small_window_grows_while_a_policer_is_suspected() {
+    let window_after = |window| {
+        let mut path = path(10, window);
+        let feedback = Feedback { position: 1, bytes: 1, echoed: 1, lost: 5, sample: ms(10) };
+        path.limit.on_echo(feedback, 1, 1, START);
+        path.window_after_round(window, 1)
+    };
+    assert_eq!([WINDOW_MIN, WINDOW_INITIAL].map(window_after), [WINDOW_MIN * 2, WINDOW_INITIAL]);
 }
 
 #[test]
 fn rate_limit_also_shrinks_the_window() {
     assert_eq!(path(10, 64 * KIB).policed(1_100).window, WINDOW_INITIAL);
-}
-
-#[test]
-fn rate_limit_discards_the_jitter_estimate() {
-    let mut path = path(10, 64 * KIB);
-    path.seed_jitter(ms(50));
-    assert!(path.policed(1_100).measuring(20).delay.has_queue());
 }
 
 #[test]
@@ -233,6 +211,23 @@ fn unreachable_path_restarts_from_the_minimum_window_without_a_rate_limit() {
     let mut path = path(10, 64 * KIB).policed(1_100);
     path.on_unreachable(START + ms(5_000));
     assert_eq!((path.window, path.in_flight(), path.is_ramping_up()), (WINDOW_MIN, 0, true));
+}
+
+#[test]
+fn outage_is_taken_neither_for_a_policer_nor_for_a_queue() {
+    let mut path = path(100, WINDOW_MIN);
+    for tag in 0..=30 {
+        let now = START + ms(100) * tag;
+        path.transmit(KIB, now);
+        path.on_marker(tag, now);
+        path.on_datagram(1_100, now);
+    }
+
+    // Only the last marker arrives, over a longer route.
+    path.on_marker_echo(30, 1, START + ms(3_400));
+    assert_eq!(path.unloaded_round_trip(), Some(ms(400)));
+    assert!(path.window >= WINDOW_INITIAL && path.is_ramping_up());
+    assert!(path.markers.is_empty() && !path.limit.suspects_policer());
 }
 
 #[test]

@@ -221,6 +221,14 @@ impl Sync {
         }
     }
 
+    /// Moves an exchange that is due to the next interval. If it were dropped, the rest of a large difference
+    /// would wait for a probe.
+    pub(crate) fn postpone(&mut self, cx: &Ctx<'_>) {
+        if self.found_difference && self.due.is_some_and(|due| due <= cx.now) {
+            self.due = Some(cx.now + cx.config.membership.reconcile_interval);
+        }
+    }
+
     /// Removes the deadline that is due at `due`. Returns whether an exchange with a random member must
     /// follow.
     pub(crate) fn pop_due(&mut self, due: Time) -> bool {

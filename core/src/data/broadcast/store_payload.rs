@@ -11,7 +11,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::context::Ctx;
 use crate::swim::Peers;
-use crate::wire::{Payload, StoreWrite, encode_item};
+use crate::wire::{Payload, Reconcile, StoreWrite, encode_item};
 
 /// Encoded entries of a member map or of the KV store, to be sent through the broadcast relay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,9 +122,14 @@ impl Broadcast {
         self.process_events(peers, cx);
     }
 
-    /// Whether an earlier response to this member still waits for the congestion window (rule C17).
-    pub(crate) fn is_repairing(&self, to: NodeId, now: Time) -> bool {
-        self.queue.is_repairing(to, now)
+    /// Whether a message of an exchange may ask for entries that still wait for the congestion window (rule
+    /// C17). One exchange asks for its entries in many messages, which arrive together.
+    pub(crate) fn would_repeat_repair(&self, from: NodeId, message: &Reconcile<'_>, cx: &Ctx<'_>) -> bool {
+        if matches!(message, Reconcile::Compare(_)) {
+            self.queue.is_repairing(from, cx.now)
+        } else {
+            self.is_repair_overdue(from, cx)
+        }
     }
 
     /// Whether a response to this member has been queued for so long that a new request from it may be a

@@ -19,6 +19,9 @@ use crate::wire::{KvPurpose, KvWriter, StoreWrite};
 /// The maximum sizes of a payload of new writes and of a repair. A single entry may exceed them.
 const WRITE_PAYLOAD_BYTES: usize = 16 * 1_024;
 const REPAIR_PAYLOAD_BYTES: usize = 32 * 1_024;
+/// New writes of this size wait for no further ones. A long payload often needs a retransmission on a lossy
+/// link, and its burst overflows a short queue.
+const WRITE_BATCH_BYTES: usize = 4 * 1_024;
 /// The maximum size of one response. If it is truncated, the receiver starts another exchange.
 pub(super) const RESPONSE_BYTES_MAX: usize = 256 * 1_024;
 
@@ -101,9 +104,9 @@ impl UnsentWrites {
         self.bytes = self.lanes.iter().flatten().map(|(_, bytes)| bytes).sum();
     }
 
-    /// Adapts the pacing to the backlog. Only a payload that is not full can gain from waiting.
+    /// Adapts the pacing to the backlog. Only a short payload gains from waiting.
     const fn progress(&self, flow: DeliveryProgress) -> DeliveryProgress {
-        if self.bytes >= WRITE_PAYLOAD_BYTES { flow.for_full_payload() } else { flow }
+        if self.bytes >= WRITE_BATCH_BYTES { flow.for_full_payload() } else { flow }
     }
 }
 

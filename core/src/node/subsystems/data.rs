@@ -74,7 +74,7 @@ impl DataLayer for Present {
                 FRONTIERS => upper.store.on_reconcile(from, message, cx),
                 MARKS => upper.broadcast.on_reconcile(from, message, cx),
                 KV => {
-                    let is_busy = upper.broadcast.is_repairing(from.id, cx.now)
+                    let is_busy = upper.broadcast.would_repeat_repair(from.id, message, cx)
                         || upper.kv_mut(cx.now).is_repaired_by_another(from.id, cx.now);
                     if is_busy {
                         cx.stats.requests_ignored += 1;
@@ -83,7 +83,7 @@ impl DataLayer for Present {
                     }
                 }
                 KV_RECENT => {
-                    let has_queued_response = upper.broadcast.is_repairing(from.id, cx.now);
+                    let has_queued_response = upper.broadcast.would_repeat_repair(from.id, message, cx);
                     upper.kv.on_sync_message(from, message, has_queued_response, peers, cx)
                 }
                 _ => cx.stats.ignored_unknown += 1,

@@ -30,7 +30,7 @@ pub(crate) struct DelayHistory {
     register_writes: BTreeMap<Index, Duration>,
     /// The incomplete writes of all slots, each with its start.
     writes: BTreeMap<(Index, Slot), Time>,
-    /// For each disk, the start of its latest series of writes without a gap, and its latest completion.
+    /// For each disk, when it began to be idle for less than a write at a time, and its latest completion.
     busy: BTreeMap<Index, (Time, Time)>,
     current: Delays,
     /// The earlier delays, each with the completion time of the last datagram or write that it affected.
@@ -59,8 +59,9 @@ impl DelayHistory {
     fn track_writes(&mut self, at: Time, event: &Happening<'_>) {
         match *event {
             Happening::Storing { node, slot, .. } => {
+                let delay = self.disk_delay(node);
                 let (since, completed_at) = self.busy.entry(node).or_default();
-                if *completed_at != at && self.writes.keys().all(|(writer, _)| *writer != node) {
+                if *completed_at + delay < at && self.writes.keys().all(|(writer, _)| *writer != node) {
                     *since = at;
                 }
                 self.writes.entry((node, slot)).or_insert(at);

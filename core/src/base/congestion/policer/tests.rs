@@ -128,14 +128,11 @@ fn limit_rises_in_time_even_with_few_markers() {
 }
 
 #[test]
-fn loss_that_reductions_do_not_lower_counts_as_random_for_a_growing_time() {
+fn loss_that_reductions_do_not_lower_counts_as_random_for_a_while() {
     let mut flow = Flow::lossy();
-    for period in [RANDOM_FOR_MIN, RANDOM_FOR_MIN * 2] {
-        let since = flow.now;
-        flow.until_lowered(1, 20);
-        assert_eq!(flow.now.since(since).as_secs(), period.as_secs());
-        flow.until_lifted(1, 20);
-    }
+    let since = flow.now;
+    flow.until_lowered(1, 20);
+    assert_eq!(flow.now.since(since).as_secs(), RANDOM_FOR.as_secs());
 }
 
 #[test]
@@ -144,25 +141,16 @@ fn nearly_complete_loss_never_counts_as_random() {
 }
 
 #[test]
-fn estimate_of_the_random_loss_follows_a_falling_loss() {
-    let mut flow = Flow::lossy();
-    for _ in 0..INTERVAL_MARKERS {
-        flow.echo(0, 10);
-    }
-    assert_eq!(flow.limit.random_percent, 38);
-}
-
-#[test]
-fn limit_is_lifted_when_data_arrives_after_an_outage() {
-    let is_limited_after = |size, lost, pause| {
-        let Flow { mut limit, position, now, .. } = Flow::limited();
-        limit.lift_after_outage(DatagramSize::Short, 0, position, now);
-        limit.lift_after_outage(size, lost, position, now + pause);
-        limit.is_active()
+fn outage_ends_when_data_arrives_after_a_long_run_of_losses() {
+    let ends_outage = |size, overtaken, pause| {
+        let Flow { mut limit, now, .. } = Flow::limited();
+        limit.count_losses_in_a_row(DatagramSize::Short, 0, now);
+        limit.count_losses_in_a_row(DatagramSize::Tiny, 2, now);
+        limit.ends_outage(size, overtaken, now + pause)
     };
 
-    assert!(!is_limited_after(DatagramSize::Short, OUTAGE_MARKERS, OUTAGE_MIN));
-    assert!(is_limited_after(DatagramSize::Tiny, OUTAGE_MARKERS, OUTAGE_MIN));
-    assert!(is_limited_after(DatagramSize::Short, OUTAGE_MARKERS - 1, OUTAGE_MIN));
-    assert!(is_limited_after(DatagramSize::Short, OUTAGE_MARKERS, OUTAGE_MIN / 2));
+    assert!(ends_outage(DatagramSize::Short, OUTAGE_MARKERS - 2, OUTAGE_MIN));
+    assert!(!ends_outage(DatagramSize::Tiny, OUTAGE_MARKERS, OUTAGE_MIN));
+    assert!(!ends_outage(DatagramSize::Short, OUTAGE_MARKERS - 3, OUTAGE_MIN));
+    assert!(!ends_outage(DatagramSize::Short, OUTAGE_MARKERS, OUTAGE_MIN / 2));
 }
