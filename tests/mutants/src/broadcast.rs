@@ -39,7 +39,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "            let before",
         )],
         by: By::Unit(
-            "broadcast::tests::polls::repair_requests_stay_rate_limited_after_an_overdue_message_arrives",
+            "data::broadcast::tests::polls::repair_requests_stay_rate_limited_after_an_overdue_message_arrives",
         ),
     },
     Mutant {
@@ -63,7 +63,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        epochs.insert(index, opened);\n",
             "        epochs.clear();\n        epochs.insert(0, opened);\n        let _ = index;\n",
         )],
-        by: By::Unit("broadcast::log::tests::only_the_last_two_epochs_of_a_sender_are_tracked"),
+        by: By::Unit("data::broadcast::log::tests::only_the_last_two_epochs_of_a_sender_are_tracked"),
     },
     Mutant {
         name: "an-absent-origin-is-forgotten",
@@ -105,7 +105,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        if now.since(poll.started_at) > duration_max || poll.has_awaited_silent_member() {\n",
             "        if now.since(poll.started_at) > duration_max * 10_000 && poll.has_awaited_silent_member() {\n",
         )],
-        by: By::Unit("broadcast::tests::polls::message_is_not_declared_lost_on_outdated_responses"),
+        by: By::Unit("data::broadcast::tests::polls::message_is_not_declared_lost_on_outdated_responses"),
     },
     Mutant {
         name: "the-order-of-the-origin-is-ignored",

@@ -13,14 +13,17 @@ const EXPIRED_LEASE: &str =
     "if self.table.lease != 0 && Some(self.table.lease) != lease && !self.finishes_unlocks(cx.now) {";
 
 /// The exhaustive searches.
-const MODEL: By = By::Model("locks::model::lock_never_has_two_holders");
+const MODEL: By = By::Model("coordination::locks::model::lock_never_has_two_holders");
 const COUNTS_MODEL: By =
-    By::Model("locks::model::locks_with_colliding_hashes_stay_exclusive_across_three_leaders");
-const TTL_MODEL: By = By::Model("locks::model::lock_is_exclusive_with_mixed_ttls_and_legacy_leaders");
-const VOTERS_MODEL: By =
-    By::Model("election::summary_model::successor_inherits_held_lock_despite_restarts_and_late_requests");
-const VERSIONS_MODEL: By =
-    By::Model("election::summary_model::held_lock_survives_failover_between_different_software_versions");
+    By::Model("coordination::locks::model::locks_with_colliding_hashes_stay_exclusive_across_three_leaders");
+const TTL_MODEL: By =
+    By::Model("coordination::locks::model::lock_is_exclusive_with_mixed_ttls_and_legacy_leaders");
+const VOTERS_MODEL: By = By::Model(
+    "coordination::election::summary_model::successor_inherits_held_lock_despite_restarts_and_late_requests",
+);
+const VERSIONS_MODEL: By = By::Model(
+    "coordination::election::summary_model::held_lock_survives_failover_between_different_software_versions",
+);
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -81,7 +84,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             EXPIRED_LEASE,
             "if self.table.lease != 0 && Some(self.table.lease) != lease && !self.requests.values().any(|request| request.token(cx.now).is_some()) {",
         )],
-        by: By::Unit("locks::tests::leader_grants_no_locks_after_its_lease_expired_during_a_pause"),
+        by: By::Unit(
+            "coordination::locks::tests::leader_grants_no_locks_after_its_lease_expired_during_a_pause",
+        ),
     },
     Mutant {
         name: "lock-requests-postpone-renewals",
@@ -91,7 +96,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.deadlines.arm_by(Timer::Send, request.due(Urgency::Now)",
             "self.deadlines.arm(Timer::Send, request.due(Urgency::Now)",
         )],
-        by: By::Unit("locks::tests::frequent_requests_do_not_starve_renewal_of_held_lock"),
+        by: By::Unit("coordination::locks::tests::frequent_requests_do_not_starve_renewal_of_held_lock"),
     },
     Mutant {
         name: "a-lock-is-granted-before-the-voters-count-it",

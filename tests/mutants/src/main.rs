@@ -108,7 +108,7 @@ const MUTANTS: &[Mutant] = &[
             "} else if state != MemberState::Alive {",
         )],
         by: By::Unit(
-            "membership::id_claim::identity::tests::accusation_that_names_the_process_is_refuted_only_once",
+            "membership::swim::id_claim::identity::tests::accusation_that_names_the_process_is_refuted_only_once",
         ),
     },
     Mutant {

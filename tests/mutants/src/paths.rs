@@ -16,7 +16,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "true",
         )],
         by: By::Unit(
-            "membership::table::reach::tests::alternative_address_is_used_only_while_the_advertised_address_is_unresponsive",
+            "membership::swim::table::reach::tests::alternative_address_is_used_only_while_the_advertised_address_is_unresponsive",
         ),
     },
     Mutant {
@@ -53,7 +53,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "filter(|entry| entry.state() == MemberState::Down);",
             "filter(|entry| entry.state() == MemberState::Down && false);",
         )],
-        by: By::Unit("membership::tests::suspicion::ping_tells_a_down_member_that_it_is_marked_down"),
+        by: By::Unit("membership::swim::tests::suspicion::ping_tells_a_down_member_that_it_is_marked_down"),
     },
     Mutant {
         name: "joins-keep-their-port",

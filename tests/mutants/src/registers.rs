@@ -4,7 +4,7 @@ use super::{By, Mutant};
 
 /// The simulation with overlapping leaders, which the leases of a sweep almost never produce.
 const RANDOM_RUNS: By =
-    By::Model("registers::tests::random::registers_are_linearizable_in_2_000_random_runs");
+    By::Model("coordination::registers::tests::random::registers_are_linearizable_in_2_000_random_runs");
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -105,7 +105,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "wiped.len() > set.len() / 2",
             "wiped.len() > set.len()",
         )],
-        by: By::Unit("registers::tests::failures::wiping_a_majority_requires_a_recovery"),
+        by: By::Unit("coordination::registers::tests::failures::wiping_a_majority_requires_a_recovery"),
     },
     Mutant {
         name: "full-attendance-counts-a-late-process",
@@ -115,7 +115,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             ".first_seen_ticket == self.ticket",
             ".first_seen_ticket > self.ticket",
         )],
-        by: By::Unit("registers::tests::formats::process_that_started_during_a_round_must_respond_again"),
+        by: By::Unit(
+            "coordination::registers::tests::formats::process_that_started_during_a_round_must_respond_again",
+        ),
     },
     Mutant {
         name: "the-replica-set-changes-in-one-step",
@@ -125,7 +127,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "vec![current.clone(), next]",
             "vec![next]",
         )],
-        by: By::Unit("registers::tests::failures::wiping_a_majority_requires_a_recovery"),
+        by: By::Unit("coordination::registers::tests::failures::wiping_a_majority_requires_a_recovery"),
     },
     Mutant {
         name: "a-takeover-counts-only-the-voters",
@@ -191,7 +193,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-register-promise-is-not-restored",
         checks: &["I4"],
         patches: &[("core/src/coordination/registers/replica.rs", "replica.promised = header.promised;", "")],
-        by: By::Unit("registers::tests::formats::promise_is_restored_from_the_log"),
+        by: By::Unit("coordination::registers::tests::formats::promise_is_restored_from_the_log"),
     },
     Mutant {
         name: "creation-discards-a-foreign-table",
@@ -201,7 +203,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "|(_, ack)| ack.status.stamp.exists()",
             "|_| false",
         )],
-        by: By::Unit("registers::tests::failures::table_of_an_earlier_generation_is_adopted_only_on_request"),
+        by: By::Unit(
+            "coordination::registers::tests::failures::table_of_an_earlier_generation_is_adopted_only_on_request",
+        ),
     },
     Mutant {
         name: "lost-registers-are-created-again",

@@ -14,13 +14,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "HasFoundedCluster) && peers.is_founder_for(id)",
             "HasFoundedCluster)",
         )],
-        by: By::Unit("locks::tests::restarts::wiped_voter_is_no_founder"),
+        by: By::Unit("coordination::locks::tests::restarts::wiped_voter_is_no_founder"),
     },
     Mutant {
         name: "a-founder-may-have-voted",
         checks: &["E25"],
         patches: &[(START, " && !self.has_ballot()", "")],
-        by: By::Unit("locks::tests::restarts::voter_with_a_ballot_is_no_founder"),
+        by: By::Unit("coordination::locks::tests::restarts::voter_with_a_ballot_is_no_founder"),
     },
     Mutant {
         name: "the-author-of-a-first-roster-believes-gossip",
@@ -30,7 +30,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "bootstrap.pinged.get(&id) == Some(&true) && ",
             "",
         )],
-        by: By::Unit("locks::tests::restarts::author_without_acks_founds_no_cluster"),
+        by: By::Unit("coordination::locks::tests::restarts::author_without_acks_founds_no_cluster"),
     },
     Mutant {
         name: "a-diskless-voter-trusts-its-disk",
@@ -44,7 +44,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             ),
             ("core/src/membership/quorum/bootstrap.rs", "if !cx.trusts_disk() || ", "if "),
         ],
-        by: By::Unit("locks::tests::restarts::diskless_voters_found_no_cluster"),
+        by: By::Unit("coordination::locks::tests::restarts::diskless_voters_found_no_cluster"),
     },
     Mutant {
         name: "a-resumed-voter-forgets-its-grant",
@@ -60,7 +60,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-resumed-voter-forgets-its-promise",
         checks: &["E25"],
         patches: &[(SAVED, "        acceptor.promised = self.promised;\n", "")],
-        by: By::Unit("election::saved::tests::resumed_acceptor_has_the_saved_promise_and_grant"),
+        by: By::Unit(
+            "coordination::election::saved::tests::resumed_acceptor_has_the_saved_promise_and_grant",
+        ),
     },
     Mutant {
         name: "a-resumed-voter-votes-before-it-writes",
@@ -71,14 +73,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "0",
         )],
         by: By::Unit(
-            "locks::tests::restarts::resumed_voter_grants_no_renewal_before_its_saved_votes_are_outdated",
+            "coordination::locks::tests::restarts::resumed_voter_grants_no_renewal_before_its_saved_votes_are_outdated",
         ),
     },
     Mutant {
         name: "an-abstaining-voter-saves-its-votes",
         checks: &["E25"],
         patches: &[(START, "&& cx.now >= self.acceptor.abstains_until", "")],
-        by: By::Unit("locks::tests::restarts::abstaining_voter_saves_no_votes"),
+        by: By::Unit("coordination::locks::tests::restarts::abstaining_voter_saves_no_votes"),
     },
     Mutant {
         name: "a-stop-is-overstated",
@@ -109,7 +111,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "queued.requester.id == id",
         )],
         by: By::Unit(
-            "locks::tests::restarts::declaration_frees_only_the_locks_of_the_named_process_after_its_time_to_stop",
+            "coordination::locks::tests::restarts::declaration_frees_only_the_locks_of_the_named_process_after_its_time_to_stop",
         ),
     },
     Mutant {

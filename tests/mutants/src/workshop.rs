@@ -320,6 +320,10 @@ fn failure(line: &str) -> Option<Failure> {
 pub(super) fn patched(sources: &Path, mutant: &Mutant) -> Result<BTreeMap<&'static str, String>, String> {
     if let By::Plan(name) = mutant.by {
         plan_seed(&regression_plan(sources, name))?;
+    } else if let By::Scenario(name) = mutant.by {
+        find_test(&sources.join("tests/it"), name)?;
+    } else if let By::Model(name) | By::Unit(name) = mutant.by {
+        find_test(&sources.join("core/src"), name)?;
     }
 
     let mut files = BTreeMap::new();
@@ -335,6 +339,16 @@ pub(super) fn patched(sources: &Path, mutant: &Mutant) -> Result<BTreeMap<&'stat
         files.insert(*file, text.replace(from, to));
     }
     Ok(files)
+}
+
+/// Checks that the file of a test's module defines the test. That module may be inline in its parent's file.
+fn find_test(root: &Path, name: &str) -> Result<(), String> {
+    let path = root.join(name.replace("::", "/"));
+    let definition = format!("fn {}(", name.rsplit("::").next().unwrap_or(name));
+
+    let mut files = path.ancestors().skip(1).take(2).map(|module| module.with_extension("rs"));
+    let exists = files.any(|file| fs::read_to_string(file).is_ok_and(|text| text.contains(&definition)));
+    if exists { Ok(()) } else { Err(format!("there is no test {name}")) }
 }
 
 fn copy_tree(from: &Path, to: &Path) {

@@ -9,6 +9,8 @@ use crate::base::Index;
 use crate::checks::nodes::Nodes;
 use crate::kernel::Happening;
 
+const REGISTER_SLOTS: [Slot; 3] = [Slot::Registers, Slot::RegistersLog, Slot::RegisterUse];
+
 /// The longest round trip of any link, and the longest write of any slow disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Delays {
@@ -30,7 +32,7 @@ pub(crate) struct DelayHistory {
     register_writes: BTreeMap<Index, Duration>,
     /// The incomplete writes of all slots, each with its start.
     writes: BTreeMap<(Index, Slot), Time>,
-    /// For each disk, when it began to be idle for less than a write at a time, and its latest completion.
+    /// For each disk, the start of its latest series of writes without a gap, and its latest completion.
     busy: BTreeMap<Index, (Time, Time)>,
     current: Delays,
     /// The earlier delays, each with the completion time of the last datagram or write that it affected.
@@ -40,7 +42,6 @@ pub(crate) struct DelayHistory {
 impl DelayHistory {
     pub(super) fn observe(&mut self, at: Time, event: &Happening<'_>, nodes: &dyn Nodes) {
         self.track_writes(at, event);
-        self.track_register_writes(event);
 
         match *event {
             Happening::DiskDelayed { node, delay } => _ = self.disks.insert(node, delay),
@@ -59,29 +60,26 @@ impl DelayHistory {
     fn track_writes(&mut self, at: Time, event: &Happening<'_>) {
         match *event {
             Happening::Storing { node, slot, .. } => {
-                let delay = self.disk_delay(node);
                 let (since, completed_at) = self.busy.entry(node).or_default();
-                if *completed_at + delay < at && self.writes.keys().all(|(writer, _)| *writer != node) {
+                if *completed_at != at && self.writes.keys().all(|(writer, _)| *writer != node) {
                     *since = at;
                 }
                 self.writes.entry((node, slot)).or_insert(at);
+                if REGISTER_SLOTS.contains(&slot) {
+                    self.register_writes.insert(node, self.disk_delay(node));
+                }
             }
             Happening::Durable { node, slot, .. } => {
                 self.busy.entry(node).or_default().1 = at;
                 self.writes.remove(&(node, slot));
+                if REGISTER_SLOTS.contains(&slot) {
+                    self.register_writes.remove(&node);
+                }
             }
-            Happening::Crashed { node } => self.writes.retain(|(writer, _), _| *writer != node),
-            _ => {}
-        }
-    }
-
-    fn track_register_writes(&mut self, event: &Happening<'_>) {
-        match *event {
-            Happening::Storing { node, slot: Slot::Registers | Slot::RegistersLog, .. } => {
-                self.register_writes.insert(node, self.disk_delay(node));
+            Happening::Crashed { node } => {
+                self.writes.retain(|(writer, _), _| *writer != node);
+                self.register_writes.remove(&node);
             }
-            Happening::Durable { node, slot: Slot::Registers | Slot::RegistersLog, .. }
-            | Happening::Crashed { node } => _ = self.register_writes.remove(&node),
             _ => {}
         }
     }
