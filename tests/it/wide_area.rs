@@ -211,7 +211,11 @@ fn short_broadcasts_cross_a_tunnel_that_drops_long_datagrams() -> Checked {
 #[test]
 #[ignore = "long"]
 fn renewed_key_outlives_an_import() -> Checked {
-    let mut site = Site::new(1, Config::lan("c"), &link(millis(1), 0))?;
+    (1..=5).try_for_each(renew_during_an_import)
+}
+
+fn renew_during_an_import(seed: u64) -> Checked {
+    let mut site = Site::new(seed, Config::lan("c"), &link(millis(1), 0))?;
     site.sim.set_link_rate(SENDER, 10_000, QUEUE_BYTES)?;
 
     for second in 0..30 {
@@ -220,7 +224,8 @@ fn renewed_key_outlives_an_import() -> Checked {
             site.import(SENDER, 6_000)?;
         }
         site.sim.run_for(secs(1))?;
-        assert!(site.node(REMOTE).kv().get("alive").is_some(), "the key is missing after {second} s");
+        let has_key = |index| site.node(Index(index)).kv().get("alive").is_some();
+        assert!((0..MEMBERS).all(has_key), "seed {seed}: the key is missing after {second} s");
     }
     Ok(())
 }

@@ -61,6 +61,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 const PACING_ROUND_TRIP_MIN: Duration = Duration::from_millis(20);
 /// A paced path may always catch up on this much time in one burst.
 const BURST_TIME_MIN: Duration = Duration::from_millis(4);
+/// A new path pauses for this long after its first marker, which lets other paths send theirs.
+const FIRST_MARKER_PAUSE: Duration = Duration::from_millis(1);
 
 /// A position in the stream to one member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -314,6 +316,8 @@ impl Path {
         }
         if self.marked == self.sent.bytes {
             self.polls = self.polls.saturating_add(1);
+        } else if self.marked == 0 && self.delay.base().is_none() {
+            self.resumes_at = now + FIRST_MARKER_PAUSE;
         }
 
         if self.markers.len() == MARKERS_MAX {
@@ -386,6 +390,9 @@ impl Path {
         self.delay = Delay::default();
         self.limit = RateLimit::default();
         self.clear_in_flight(now);
+
+        // The path must not pause for a first marker.
+        self.delay.seed(|| Some(Duration::ZERO));
     }
 }
 

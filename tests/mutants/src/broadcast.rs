@@ -151,7 +151,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "retry_delay(response_timeout(bcx), schedule.attempts, settings.lost_after);",
             "retry_delay(response_timeout(bcx), schedule.attempts, settings.lost_after) * 1_000;",
         )],
-        by: By::Sweep,
+        by: By::Unit("data::broadcast::tests::failing_repair_requests_are_paced"),
     },
     Mutant {
         name: "the-history-is-not-asked-for",

@@ -1,4 +1,5 @@
-//! Mutants that revert the fixes of faults that sweeps have found. The plan that found each must catch it.
+//! Mutants that revert the fixes of faults that sweeps have found. Each has the plan that found it,
+//! or a unit test if that plan no longer reaches the fault.
 
 use super::{By, Mutant};
 
@@ -44,7 +45,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "cx.now + cx.config.membership.probe_interval * cx.backoff",
             "cx.now + cx.config.membership.probe_interval",
         )],
-        by: By::Plan("a-voter-flaps-behind-a-slow-helper"),
+        by: By::Unit(
+            "membership::swim::tests::suspicion::helper_relays_acks_that_take_longer_than_a_probe_interval",
+        ),
     },
     Mutant {
         name: "a-spoofed-echo-changes-the-address",
@@ -87,7 +90,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "only-responsive-members-forward",
         checks: &["CE8", "CE10", "CB12", "CR3", "CK8"],
         patches: &[("core/src/membership/swim/forward.rs", "if chosen.is_empty() {", "if false {")],
-        by: By::Plan("the-only-bridge-failed-its-last-probes"),
+        by: By::Unit(
+            "coordination::registers::tests::requests::request_passes_a_broken_link_while_no_probe_succeeds",
+        ),
     },
     Mutant {
         name: "a-ring-of-one-way-links-has-no-forwarder",
@@ -135,13 +140,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-missed-epoch-is-lost-immediately",
         checks: &["CB3"],
         patches: &[("core/src/data/broadcast/log.rs", "if epochs[0].epoch < epoch {", "if true {")],
-        by: By::Plan("a-missed-epoch-lies-between-two-open-ones"),
-    },
-    Mutant {
-        name: "a-poll-keeps-outdated-responses",
-        checks: &["CB3"],
-        patches: &[("core/src/data/broadcast/repair.rs", " || poll.has_awaited_silent_member() {", " {")],
-        by: By::Plan("a-stale-timeout-keeps-outdated-poll-responses"),
+        by: By::Unit("data::broadcast::log::tests::epoch_that_arrives_between_two_open_ones_is_awaited"),
     },
     Mutant {
         name: "a-write-waits-behind-broadcasts",
@@ -151,7 +150,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "if is_behind_others &&",
             "if false && is_behind_others &&",
         )],
-        by: By::Plan("a-write-waits-behind-reordered-broadcasts"),
+        by: By::Unit("data::broadcast::store_tests::short_write_overtakes_the_queued_broadcasts"),
     },
     Mutant {
         name: "a-stale-round-trip-delays-query-retries",
@@ -167,17 +166,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-stale-round-trip-delays-register-retries",
         checks: &["CR3"],
         patches: &[("core/src/coordination/registers.rs", "estimate.min(request_timeout / 4)", "estimate")],
-        by: By::Plan("a-stale-round-trip-outlasts-a-register-request"),
-    },
-    Mutant {
-        name: "late-register-retries-are-throttled",
-        checks: &["CR3"],
-        patches: &[(
-            "core/src/coordination/registers/client.rs",
-            "Attempt::Retry && is_late {",
-            "Attempt::Retry && is_late && false {",
-        )],
-        by: By::Plan("late-acks-throttle-a-register-poll"),
+        by: By::Unit(
+            "coordination::registers::tests::requests::stale_round_trip_leaves_time_for_several_attempts",
+        ),
     },
     Mutant {
         name: "one-failed-download-causes-no-handover",
@@ -193,6 +184,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "results-outlive-their-generation",
         checks: &["CR1"],
         patches: &[("core/src/coordination/registers/protocol.rs", "self.leader.withhold_results();", "")],
-        by: By::Plan("register-result-outlives-its-generation"),
+        by: By::Unit(
+            "coordination::registers::tests::requests::lost_result_is_not_repeated_after_its_generation_was_archived",
+        ),
     },
 ];

@@ -43,7 +43,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             ),
             (PATHS, "&& after.failed_probes > 0\n", "&& false\n"),
         ],
-        by: By::RoadsSweep,
+        by: By::Unit(
+            "membership::swim::tests::paths::helper_that_bridges_a_broken_link_becomes_the_intermediary",
+        ),
     },
     Mutant {
         name: "who-is-pinged-while-it-is-down-is-not-told",

@@ -92,6 +92,14 @@ fn window_grows_only_if_it_is_full_or_pacing_holds_data_back() {
 }
 
 #[test]
+fn new_path_pauses_after_its_first_marker() {
+    let mut path = Path::default();
+    path.transmit(KIB, START);
+    path.on_marker(1, START);
+    assert!(!path.is_open(START) && path.is_open(START + FIRST_MARKER_PAUSE));
+}
+
+#[test]
 fn probed_round_trip_exposes_a_queue_ahead_of_the_first_markers() {
     let mut path = Path::default();
     path.seed_round_trip(|| Some(ms(10)));

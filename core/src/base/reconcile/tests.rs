@@ -57,6 +57,23 @@ fn misaligned_key_range_is_rejected() {
     assert!(KeyRange::new(0, KeyRange::DEPTH_MAX + 1).is_none());
 }
 
+// Rule B9.
+#[test]
+fn root_that_may_be_replayed_does_not_show_convergence() {
+    let has_converged = |peer: Option<Peer>| {
+        let table = tree(1..10);
+        let mut sync = Sync::new(MEMBERS);
+        crate::lan::with_ctx(Time::ZERO, |cx| {
+            sync.start(cx);
+            sync.on_root_hash(&table, NodeId(2), table.root(), || peer, || Duration::ZERO, cx);
+        });
+        sync.has_converged()
+    };
+
+    let peer = Peer { id: NodeId(2), addr: crate::lan::addr(2) };
+    assert_eq!([None, Some(peer)].map(has_converged), [false, true]);
+}
+
 fn tree(ids: impl Iterator<Item = u64>) -> Tree {
     let mut tree = Tree::new();
     for id in ids {

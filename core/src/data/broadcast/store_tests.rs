@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::vec;
 
+use crate::api::action::Notice;
 use crate::api::command::{Broadcast, Command, Write};
 use crate::base::id::NodeId;
 use crate::config::Config;
@@ -104,4 +105,22 @@ fn batching_is_suspended_for_a_member_that_misses_retransmissions() {
 
     lan.run(12_000);
     assert!(may_batch(&mut lan));
+}
+
+// Rule C13.
+#[test]
+fn short_write_overtakes_the_queued_broadcasts() {
+    let (mut lan, _) = cluster();
+    lan.delay = Duration::from_millis(50);
+    for _ in 0..48 {
+        lan.command(1, Command::Broadcast(Broadcast::new("", vec![0; 1_000])));
+    }
+    lan.command(1, Command::Kv(vec![Write::put("k", "v")]));
+    lan.notices.clear();
+    lan.run(1_000);
+
+    let notices = lan.notices.iter().filter(|(id, _)| *id == 2).map(|(_, notice)| notice);
+    let earlier = notices.take_while(|notice| !matches!(notice, Notice::KvChanged));
+    let overtaking = earlier.filter(|notice| matches!(notice, Notice::Delivered { .. })).count();
+    assert!(overtaking <= 17, "only the first window is ahead of the write, not {overtaking} broadcasts");
 }

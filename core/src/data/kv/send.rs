@@ -31,6 +31,9 @@ pub(super) type RequestedEntry<'a> = (NodeId, (&'a Key, &'a Entry));
 /// An entry up to this size counts as small.
 const SMALL_ENTRY_BYTES: usize = 512;
 
+/// During an import, keys with a TTL up to this total size get a payload of their own. It fits one fragment.
+const RENEWALS_BYTES_MAX: usize = 768;
+
 /// The queues of unsent keys, which take turns. An import in one of them therefore does not
 /// delay the renewal of a TTL, nor a small write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,6 +97,22 @@ impl UnsentWrites {
         self.bytes -= bytes;
         self.keys.remove(&key);
         Some(key)
+    }
+
+    /// Removes the keys with a TTL, if it is their turn and they are few among many other writes.
+    fn pop_renewals(&mut self) -> Vec<Key> {
+        let lane = Lane::Expiring as usize;
+        let mut sizes = self.lanes[lane].iter().map(|(_, bytes)| bytes);
+        let are_few = sizes.try_fold(RENEWALS_BYTES_MAX, |room, bytes| room.checked_sub(*bytes)).is_some();
+
+        let mut keys = Vec::new();
+        if are_few && self.bytes > WRITE_PAYLOAD_BYTES && self.next_lane() == Some(lane) {
+            while !self.lanes[lane].is_empty() {
+                self.turn = lane;
+                keys.extend(self.pop());
+            }
+        }
+        keys
     }
 
     fn retain(&mut self, is_kept: impl Fn(&Key) -> bool) {
@@ -161,11 +180,17 @@ impl Kv {
     /// Removes and encodes as many unsent writes as fit in one payload.
     fn pack_unsent(&mut self, now: Time) -> KvWriter {
         let mut writer = KvWriter::new(KvPurpose::Fresh);
+
+        // A short payload overtakes the long ones that wait for a slow member (rule C13).
+        for key in self.unsent.pop_renewals() {
+            self.pack_key(&key, &mut writer, now);
+        }
+        if !writer.is_empty() {
+            return writer;
+        }
+
         while let Some(key) = self.unsent.pop() {
-            // A withheld entry from a peer may have replaced the write.
-            if let Some(entry) = self.table.get(key.as_str()).filter(|entry| !self.is_withheld(entry)) {
-                writer.push(&entry.item(&key, now));
-            }
+            self.pack_key(&key, &mut writer, now);
 
             let next = self.unsent.peek().and_then(|key| Some((key, self.table.get(key.as_str())?)));
             if next.is_some_and(|(key, entry)| writer.len() + entry.bytes(key) > WRITE_PAYLOAD_BYTES) {
@@ -173,6 +198,13 @@ impl Kv {
             }
         }
         writer
+    }
+
+    fn pack_key(&self, key: &Key, writer: &mut KvWriter, now: Time) {
+        // A withheld entry from a peer may have replaced the write.
+        if let Some(entry) = self.table.get(key.as_str()).filter(|entry| !self.is_withheld(entry)) {
+            writer.push(&entry.item(key, now));
+        }
     }
 
     /// Packs the requested entries that anti-entropy includes.

@@ -3,8 +3,10 @@
 use core::time::Duration;
 use std::vec::Vec;
 
-use super::{Cluster, RegisterResult, config, node_ids, unavailable};
+use super::{Cluster, RegisterResult, config, node_ids, roster_of, unavailable};
+use crate::lan::Lan;
 use crate::limits::{REGISTER_BYTES_MAX, REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX};
+use crate::quorum::RosterChange;
 use crate::registers::{RegisterError, RegisterRequest, RegisterResponse, RegisterState};
 use crate::wire::Kind;
 use crate::{Command, Expect, ExtendedConfig, Field, Rejected, Slot};
@@ -174,4 +176,63 @@ fn lost_request_is_forwarded_before_probes_detect_a_one_way_link() {
     cluster.submit(4, Command::Register(RegisterRequest::put("key", "second")));
     cluster.lan.run(400);
     assert_eq!(cluster.lan.nodes[&4].registers().pending(), 0);
+}
+
+// Rules B24 and B27.
+#[test]
+fn request_passes_a_broken_link_while_no_probe_succeeds() {
+    let mut cluster = Cluster::new();
+    cluster.lan.dropped_kinds = vec![Kind::Ack];
+    cluster.lan.run(12_000);
+
+    cluster.lan.broken = vec![(4, 1), (4, 2), (4, 3)];
+    let request = cluster.submit(4, Command::Register(RegisterRequest::put("key", "second")));
+    cluster.lan.broken = vec![(4, 3)];
+    assert!(cluster.await_result(4, request).is_ok());
+}
+
+#[test]
+fn stale_round_trip_leaves_time_for_several_attempts() {
+    let mut cluster = Cluster::unused(|lan| lan.extended.registers.timeout = Some(Duration::from_secs(1)));
+    cluster.put("first");
+    cluster.lan.delay = Duration::from_millis(600);
+    cluster.lan.run(30_000);
+    cluster.lan.delay = Duration::from_millis(1);
+    cluster.lan.run(1_500);
+
+    cluster.lan.loss = 100;
+    let request = cluster.submit(4, Command::Register(RegisterRequest::put("key", "second")));
+    cluster.lan.loss = 0;
+    assert!(cluster.await_result(4, request).is_ok());
+}
+
+// Rule I1.
+#[test]
+fn lost_result_is_not_repeated_after_its_generation_was_archived() {
+    // Members 1 and 3 are the sole voters of two clusters, and members 2 and 4 are their clients.
+    let mut cluster = Cluster { lan: Lan::new(0) };
+    cluster.lan.extended.registers.timeout = Some(Duration::from_secs(60));
+    cluster.lan.side = [(3, 1), (4, 1)].into();
+    for id in 1..=4 {
+        cluster.start(id, |node| node);
+    }
+    cluster.lan.run(20_000);
+    for voter in [1, 3] {
+        cluster.lan.command(voter, Command::ChangeRoster(RosterChange::Replace(roster_of(&[voter]))));
+    }
+    cluster.lan.run(8_000);
+    for client in [2, 4] {
+        cluster.put_on(client, "first");
+    }
+
+    let put = || Command::Register(RegisterRequest::put("key", "second"));
+    let requests = [2, 4].map(|client| (client, cluster.submit(client, put())));
+    cluster.lan.dropped_kinds = vec![Kind::RegisterBatch, Kind::Forward];
+    cluster.lan.side.clear();
+    cluster.lan.run(52_000);
+    assert!(cluster.lan.has_converged());
+
+    cluster.lan.dropped_kinds.clear();
+    let results = requests.map(|(client, request)| cluster.await_result(client, request));
+    assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1, "{results:?}");
 }

@@ -188,6 +188,17 @@ fn only_the_last_two_epochs_of_a_sender_are_tracked() {
 }
 
 #[test]
+fn epoch_that_arrives_between_two_open_ones_is_awaited() {
+    let mut harness = Harness::new(Order::Origin);
+    harness.insert(1, 1);
+    harness.insert(3, 1);
+    assert_eq!(harness.events(), ["1:1", "waits"]);
+
+    harness.insert(2, 1);
+    assert!(!harness.events().contains(&"3:1".into()));
+}
+
+#[test]
 fn ordered_delivery_waits_until_the_previous_epoch_is_complete() {
     let mut harness = Harness::new(Order::Origin);
     harness.insert(1, 1);

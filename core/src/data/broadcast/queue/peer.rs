@@ -13,8 +13,8 @@ use crate::base::time::Time;
 use crate::broadcast::log::cache::{Cache, Cached, Handle};
 use crate::congestion::Path;
 use crate::wire::{
-    Content, ForwardTask, Message, PUBLISH_BYTES, Progress, Publish, RegisterBatch, RingArc, StoreWrite,
-    fragments,
+    Content, ForwardTask, KvEntries, KvPurpose, Message, PUBLISH_BYTES, Progress, Publish, RegisterBatch,
+    RingArc, StoreWrite, fragments,
 };
 
 /// A message that waits to be sent to one member.
@@ -79,6 +79,8 @@ pub(super) struct PeerQueue {
     pub(super) transmissions: VecDeque<Option<Transmission>>,
     /// The number of a short store payload that is sent ahead of the queued broadcasts.
     overtaking: Option<NonZeroU64>,
+    /// The number of complete transmissions when a payload last overtook others.
+    overtook_at: u64,
     /// The number of the last store payload that waits for its turn.
     last_store_payload: u64,
     /// The broadcasts that the member has requested. They have no numbers, because the member repeats its
@@ -156,8 +158,8 @@ impl PeerQueue {
     }
 
     /// Queues a transmission. A short store payload overtakes the broadcasts, so that a write does not wait
-    /// behind a flood (rule C13). It never overtakes another store payload, because member maps apply in
-    /// order.
+    /// behind a flood (rule C13). Only KV writes overtake other store payloads, because member maps apply
+    /// in order. They take turns with those payloads, which would otherwise starve.
     pub(super) fn push(&mut self, transmission: Transmission, cache: &Cache) {
         let is_behind_others = !self.transmissions.is_empty();
         self.transmissions.push_back(Some(transmission));
@@ -165,10 +167,16 @@ impl PeerQueue {
         let Some(cached) = cache.get(transmission.handle).filter(|cached| !cached.id.is_broadcast()) else {
             return;
         };
-        let is_only_store_payload =
-            self.overtaking.is_none() && self.last_store_payload <= self.path.transmissions();
-        if is_behind_others && is_only_store_payload && cached.len() <= FRAGMENT_BYTES {
+        let sent = self.path.transmissions();
+        let is_kv_write = || {
+            KvEntries::read(cached.item().payload()).is_ok_and(|entries| entries.purpose == KvPurpose::Fresh)
+        };
+        let may_overtake = cached.len() <= FRAGMENT_BYTES
+            && (self.last_store_payload <= sent || self.overtook_at < sent && is_kv_write());
+
+        if is_behind_others && self.overtaking.is_none() && may_overtake {
             self.overtaking = NonZeroU64::new(self.last());
+            self.overtook_at = sent;
         } else {
             self.last_store_payload = self.last();
         }

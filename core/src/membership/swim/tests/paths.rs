@@ -389,3 +389,15 @@ fn joiner_that_moves_joins_a_seed_whose_advertised_address_is_unreachable() {
         assert!(alive(&lan, 1, 2) && alive(&lan, 2, 1), "the joiner has moved after {moves_after} ms");
     }
 }
+
+// Rule B17.
+#[test]
+fn helper_that_bridges_a_broken_link_becomes_the_intermediary() {
+    let mut lan = Lan::new(3);
+    lan.run(5_000);
+    lan.set_broken_links([(1, 2)]);
+    lan.run(10_000);
+
+    let prober = &lan.nodes[&1].subsystems().membership.detector.prober;
+    assert_eq!(prober.intermediary, Some((NodeId(3), NodeId(2))));
+}

@@ -626,3 +626,17 @@ fn refuted_accusation_raises_the_incarnation_only_once() {
     assert!(first > accused);
     assert_eq!(second, first);
 }
+
+// Rule B27.
+#[test]
+fn helper_relays_acks_that_take_longer_than_a_probe_interval() {
+    let mut lan = Lan::new(3);
+    lan.run(5_000);
+    lan.delay = Duration::from_millis(900);
+    lan.run(60_000);
+
+    lan.set_broken_links([(1, 2)]);
+    lan.kinds.clear();
+    lan.run(60_000);
+    assert!(lan.kinds.contains_key(&Kind::RelayedAck));
+}
