@@ -157,7 +157,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "if !sessions.uncommitted.is_empty() {",
             "if self.rounds.unsent_bytes == 0 { sessions.release_results(env); } else {",
         )],
-        by: RANDOM_RUNS,
+        by: By::Unit(
+            "coordination::registers::tests::requests::read_waits_until_a_majority_confirms_the_leader",
+        ),
     },
     Mutant {
         name: "a-replica-ignores-its-promise",

@@ -236,3 +236,16 @@ fn lost_result_is_not_repeated_after_its_generation_was_archived() {
     let results = requests.map(|(client, request)| cluster.await_result(client, request));
     assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1, "{results:?}");
 }
+
+// Rule I5.
+#[test]
+fn read_waits_until_a_majority_confirms_the_leader() {
+    let mut cluster = Cluster::new();
+    cluster.lan.inbound_blocked = vec![1, 2];
+    let request = cluster.submit(3, Command::Register(RegisterRequest::get("key")));
+    cluster.lan.run(500);
+    assert_eq!(cluster.lan.nodes[&3].registers().pending(), 1);
+
+    cluster.lan.inbound_blocked.clear();
+    assert!(cluster.await_result(3, request).is_ok());
+}
