@@ -277,8 +277,13 @@ impl Path {
 
     /// Forgets the window, which says nothing about the network any more (RFC 9002, section 7.8).
     fn restart_after_idling(&mut self, now: Time) {
-        self.window = WINDOW_INITIAL;
-        if now.since(self.sent_at) >= SILENCE_MAX * 5 {
+        let is_recent = now.since(self.sent_at) < SILENCE_MAX * 5;
+        self.window = if is_recent && self.delay.has_queue() {
+            self.window.min(WINDOW_INITIAL)
+        } else {
+            WINDOW_INITIAL
+        };
+        if !is_recent {
             self.threshold = None;
             self.limit = RateLimit::default();
         }
@@ -421,6 +426,7 @@ impl Path {
         let feedback =
             Feedback { position: marker.position.bytes, bytes: acknowledged, echoed, lost, sample };
         if let Some(rate) = self.limit.on_echo(feedback, self.sent.bytes, paths, now) {
+            self.delay.forget_jitter();
             self.window = self.window.min(bytes_in(sample * 2, rate).max(WINDOW_INITIAL));
         }
         self.adjust_window(&marker, feedback, last_lost, paths, now);

@@ -142,6 +142,11 @@ impl Delay {
         self.longest_unloaded.saturating_sub(self.base.unwrap_or_default()).min(JITTER_MAX)
     }
 
+    /// Forgets the jitter, because it may have been the queue of other senders.
+    pub(super) const fn forget_jitter(&mut self) {
+        self.longest_unloaded = Duration::ZERO;
+    }
+
     /// Takes a sample as the round trip without queueing, even if it is longer. The jitter stays.
     pub(super) fn rebase(&mut self, sample: Duration) {
         self.longest_unloaded = sample + self.jitter();

@@ -75,6 +75,16 @@ fn idle_path_restarts_from_the_initial_window() {
 }
 
 #[test]
+fn short_pause_does_not_raise_the_window_of_a_path_with_a_queue() {
+    let window_after = |idle| {
+        let mut path = path(10, WINDOW_MIN).measuring(50);
+        path.transmit(KIB, START + idle);
+        path.window
+    };
+    assert_eq!([SILENCE_MAX, SILENCE_MAX * 5].map(window_after), [WINDOW_MIN, WINDOW_INITIAL]);
+}
+
+#[test]
 fn only_a_long_path_is_paced() {
     let is_open_after_burst = |round_trip| {
         let mut path = path(round_trip, 100 * KIB);
@@ -206,6 +216,13 @@ fn only_a_small_window_grows_while_a_policer_is_suspected() {
 #[test]
 fn rate_limit_also_shrinks_the_window() {
     assert_eq!(path(10, 64 * KIB).policed(1_100).window, WINDOW_INITIAL);
+}
+
+#[test]
+fn rate_limit_discards_the_jitter_estimate() {
+    let mut path = path(10, 64 * KIB);
+    path.seed_jitter(ms(50));
+    assert!(path.policed(1_100).measuring(20).delay.has_queue());
 }
 
 #[test]
