@@ -112,6 +112,8 @@ exemptions! {
         /// The leader's registers wait for a disk that has been busy for half a lease, and a majority has
         /// faster disks (rule I13).
         SlowDisk,
+        /// A lost disk has left the leader with another register history than a voter (rule I13).
+        OtherHistory,
         /// A failing member refuses shards (rule H8).
         ShardBackoff,
         /// The registers wait for an operator. CR6 checks that a fault has caused this.

@@ -74,6 +74,20 @@ fn may_hand_over_for_slow_disk(leader: Index, cx: &CheckContext<'_>) -> bool {
     faster.count() > voters.len() / 2 && cx.world.delays.busy_since(leader) + wait <= cx.at
 }
 
+/// Returns whether a lost disk has left a leader with another register history than one of the voters. Such a
+/// leader cannot continue the prevailing history (rule I13).
+fn may_hand_over_for_other_history(leader: Index, cx: &CheckContext<'_>) -> bool {
+    let history_of = |index| {
+        let node = cx.node(index)?;
+        node.registers().replicas().iter().find(|copy| copy.id == node.id())?.history
+    };
+    let Some(own) = history_of(leader) else { return false };
+
+    let voters = cx.node(leader).map(voters_of).unwrap_or_default();
+    let mut histories = voters.iter().filter_map(|id| history_of(cx.world.sole_process(*id)?));
+    cx.world.voters.has_lost_disk() && histories.any(|other| other != own)
+}
+
 impl Availability {
     fn poll(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
         self.next_poll = cx.at + cx.config.election.lease / 2;
@@ -152,6 +166,7 @@ impl Availability {
         cx.tiny_limits(node)
             .or(Exemption::FallenLease.when(has_fallen_token))
             .or(Exemption::SlowDisk.when(may_hand_over_for_slow_disk(node, cx)))
+            .or(Exemption::OtherHistory.when(may_hand_over_for_other_history(node, cx)))
     }
 
     fn on_lock_lost(&mut self, node: Index, name: &str, cx: &CheckContext<'_>) -> Result<(), Violation> {

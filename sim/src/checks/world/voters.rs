@@ -39,6 +39,7 @@ pub(crate) struct VoterHistory {
     pub(super) ids: BTreeSet<NodeId>,
     /// When a voter last restarted without its promises, after which fencing tokens may fall (rule E5).
     pub(crate) forgot_at: Option<Time>,
+    has_lost_disk: bool,
     latest_rosters: BTreeMap<NodeId, KnownRoster>,
     /// The rosters that voters have lost with their disks.
     lost_rosters: Vec<(NodeId, KnownRoster)>,
@@ -72,6 +73,7 @@ impl VoterHistory {
                 let Some(voter) = nodes.node(node).filter(|node| self.ids.contains(&node.id())) else {
                     return;
                 };
+                self.has_lost_disk |= memory != Memory::Disk;
                 if memory != Memory::Disk || !voter.config().election.durable {
                     self.forgot_at = Some(nodes.now());
                 }
@@ -148,5 +150,10 @@ impl VoterHistory {
             }
             _ => {}
         }
+    }
+
+    /// Returns whether a voter has restarted without its latest disk.
+    pub(crate) const fn has_lost_disk(&self) -> bool {
+        self.has_lost_disk
     }
 }
