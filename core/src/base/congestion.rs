@@ -437,8 +437,8 @@ impl Path {
         Some(sample)
     }
 
-    /// Discards what an outage has taught the path, and the `lost` oldest markers. Their loss says nothing
-    /// about the capacity, and the route may have changed (RFC 9002, section 5.2).
+    /// Discards the `lost` oldest markers, the rate limit and the minimum round trip. The losses of an outage
+    /// do not measure the capacity, and the route may have changed (RFC 9002, section 5.2).
     fn resume_after_outage(&mut self, lost: usize, sample: Duration) {
         for marker in self.markers.drain(..lost) {
             self.black_hole.on_lost(marker.size);

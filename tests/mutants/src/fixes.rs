@@ -1,5 +1,5 @@
-//! Mutants that revert the fixes of faults that sweeps have found. Each has the plan that found it,
-//! or a unit test if that plan no longer reaches the fault.
+//! Mutants that revert the fixes of faults that sweeps have found. A stored plan or a unit test catches
+//! each of them.
 
 use super::{By, Mutant};
 

@@ -21,7 +21,7 @@ pub(super) enum DatagramSize {
 }
 
 impl DatagramSize {
-    /// Whether the datagram carried more than a marker and acknowledgements.
+    /// Whether the datagram is long enough to show that data passes.
     pub(super) const fn has_data(self) -> bool {
         matches!(self, Self::Short | Self::Long)
     }

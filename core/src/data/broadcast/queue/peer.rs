@@ -77,7 +77,7 @@ pub(super) struct PeerQueue {
     pub(super) round_trip_micros: u32,
     /// The queued transmissions. A cancelled one becomes `None`, so that later ones keep their numbers.
     pub(super) transmissions: VecDeque<Option<Transmission>>,
-    /// The number of a short store payload that is sent ahead of the queued broadcasts.
+    /// The number of a short store payload that is sent ahead of the other transmissions.
     overtaking: Option<NonZeroU64>,
     /// The number of complete transmissions when a payload last overtook others.
     overtook_at: u64,
