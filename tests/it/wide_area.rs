@@ -250,14 +250,16 @@ fn generated_networks_meet_their_targets() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
-// Rules C16 and C17.
+// Rules C7, C16 and C17.
 #[test]
 #[ignore = "long"]
-fn distant_member_catches_up_after_an_outage() {
+fn difficult_networks_meet_their_targets() {
     let networks = [
         (957_001, "anti-entropy fetches the KV writes of the outage"),
         (957_106, "the markers of the outage do not limit the rate"),
-        (957_181, "long KV payloads do not overflow a short queue"),
+        (959_372, "the usual loss of a link does not limit the rate"),
+        (959_538, "long KV payloads do not overflow a short queue"),
+        (959_543, "the repair stays with the member that delivers"),
     ];
 
     for (seed, rule) in networks {

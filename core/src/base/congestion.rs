@@ -428,6 +428,8 @@ impl Path {
         if let Some(rate) = self.limit.on_echo(feedback, self.sent.bytes, paths, now) {
             self.delay.forget_jitter();
             self.window = self.window.min(bytes_in(sample * 2, rate).max(WINDOW_INITIAL));
+            // Much of the data in flight is lost, so its echoes must not grow the window again.
+            self.recovery = self.sent;
         }
         self.adjust_window(&marker, feedback, last_lost, paths, now);
 

@@ -1,13 +1,11 @@
-//! The checks of the KV store: CK4 to CK8.
+//! The checks of the KV store: CK4, CK5, CK7 and CK8.
 
 mod durable;
 mod last_write;
 mod progress;
 mod shared;
-mod watched;
 
 pub(super) use durable::Durability;
 pub(super) use last_write::LastWrite;
 pub(super) use progress::WriteProgress;
 pub(super) use shared::Shared;
-pub(super) use watched::KvWatched;

@@ -1,11 +1,9 @@
-//! The checks of member maps: CK1 to CK3, and CK9. CM7 checks that all map versions eventually agree.
+//! The checks of member maps: CK1, CK2 and CK9. CM7 checks that all map versions eventually agree.
 
 mod copies;
 mod current;
 mod map_validity;
-mod watched;
 
 pub(super) use copies::Copies;
 pub(super) use current::CurrentMaps;
 pub(super) use map_validity::MapValidity;
-pub(super) use watched::Watched;

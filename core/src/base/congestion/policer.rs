@@ -5,7 +5,8 @@
 //! rises again while the loss stays low.
 //!
 //! A bad radio link loses the same share at any rate. If several reductions do not lower the loss, it
-//! therefore counts as random for a while, and only loss beyond it limits the rate.
+//! therefore counts as random for a while, and only loss beyond it limits the rate. The same applies to the
+//! light loss that a path usually has.
 
 use core::time::Duration;
 
@@ -57,6 +58,11 @@ const REDUCTIONS_MAX: u8 = 3;
 const RANDOM_PERCENT_MAX: u32 = 68;
 /// How long the loss counts as random.
 const RANDOM_FOR: Duration = Duration::from_secs(10);
+
+/// The usual loss is a moving average over about this many intervals without heavy loss. It is capped, so that
+/// a policer cannot raise the thresholds step by step.
+const USUAL_INTERVALS: u32 = 4;
+const USUAL_PERCENT_MAX: u32 = 12;
 
 /// What one echo shows.
 #[derive(Clone, Copy, Debug)]
@@ -119,6 +125,9 @@ pub(super) struct RateLimit {
     /// The loss that does not depend on the rate, and until when it applies.
     random_percent: u32,
     random_until: Time,
+    /// The usual loss in percent, times [`USUAL_INTERVALS`]. On a long stream, some interval would otherwise
+    /// reach a threshold by chance.
+    usual_sum: u32,
 }
 
 impl RateLimit {
@@ -154,9 +163,10 @@ impl RateLimit {
             || counted > RUN_MAX && self.exceeds(OVERWHELMING, lost)
     }
 
-    /// Whether this many lost markers in the interval exceed the random loss by the threshold.
+    /// Whether this many lost markers in the interval exceed the random or usual loss by the threshold.
     fn exceeds(&self, threshold: Threshold, lost: u32) -> bool {
-        let percent = self.random_percent + (100 - self.random_percent) * threshold.percent / 100;
+        let expected = self.random_percent.max(self.usual_sum / USUAL_INTERVALS);
+        let percent = expected + (100 - expected) * threshold.percent / 100;
         lost >= threshold.markers && lost * 100 >= (self.interval.echoed + lost) * percent
     }
 
@@ -210,6 +220,8 @@ impl RateLimit {
             return self.rate();
         }
         if is_overdue || echoed + counted >= INTERVAL_MARKERS {
+            self.usual_sum -= self.usual_sum / USUAL_INTERVALS;
+            self.usual_sum += self.interval.loss_percent().min(USUAL_PERCENT_MAX);
             self.raise();
             self.restart(feedback.position);
         }

@@ -1,5 +1,7 @@
 //! One test for each rule that moves the window, paces the data or places a marker (rule C16).
 
+use alloc::vec::Vec;
+
 use super::*;
 
 const START: Time = Time::from_secs(100);
@@ -216,6 +218,24 @@ fn only_a_small_window_grows_while_a_policer_is_suspected() {
 #[test]
 fn rate_limit_also_shrinks_the_window() {
     assert_eq!(path(10, 64 * KIB).policed(1_100).window, WINDOW_INITIAL);
+}
+
+#[test]
+fn data_from_before_a_rate_limit_does_not_grow_the_window() {
+    let mut path = path(100, 32 * KIB);
+    for tag in 0..60 {
+        path.transmit(KIB, START + ms(10) * tag);
+        path.on_marker(tag, START + ms(10) * tag);
+        path.on_datagram(1_100, START + ms(10) * tag);
+    }
+
+    // Every second marker arrives after one round trip.
+    let mut limited_windows = Vec::new();
+    for tag in (0..60).step_by(2) {
+        path.on_marker_echo(tag, 1, START + ms(100) + ms(10) * tag);
+        limited_windows.extend(path.limit.is_active().then_some(path.window));
+    }
+    assert!(limited_windows.len() > 1 && limited_windows.iter().all(|window| *window == WINDOW_INITIAL));
 }
 
 #[test]

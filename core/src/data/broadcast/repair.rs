@@ -99,6 +99,11 @@ struct RequestSchedule {
 }
 
 impl RequestSchedule {
+    /// Whether messages have arrived since the last request. A response to a poll also resets the attempts.
+    const fn is_receiving(&self) -> bool {
+        self.attempts == 0 && self.poll.is_none()
+    }
+
     /// Records that a member has some of the messages, and schedules a request for `due` at the latest.
     fn add_source(&mut self, id: NodeId, due: Time, bcx: &mut BroadcastCtx<'_, '_>) {
         if self.sources.last() != Some(&id) {
@@ -337,12 +342,12 @@ impl Repairs {
                 schedule.patience.on_polled(to, now);
             }
             to
-        } else if core::mem::take(&mut schedule.is_queued)
+        } else if (core::mem::take(&mut schedule.is_queued) || schedule.is_receiving())
             && schedule.attempts < QUEUED_ATTEMPTS_MAX
             && schedule.requested_from.is_some()
         {
-            // Ask the same member again, because only it knows what it has queued. Any other member would
-            // send a second copy (rule C17).
+            // Ask the same member again if it has queued or delivered messages. Any other member would send a
+            // second copy (rule C17), or begin with a small congestion window (rule C7).
             schedule.requested_from
         } else {
             // The polled messages have arrived. Close the poll, or each response would trigger another

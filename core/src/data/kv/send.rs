@@ -10,6 +10,7 @@ use super::table::{Table, id_of};
 use super::{Kv, Timer};
 use crate::base::id::NodeId;
 use crate::base::key::Key;
+use crate::base::limits::FRAGMENT_BYTES;
 use crate::base::time::Time;
 use crate::broadcast::{DeliveryProgress, StorePayload, WritePacer};
 use crate::context::Ctx;
@@ -19,9 +20,6 @@ use crate::wire::{KvPurpose, KvWriter, StoreWrite};
 /// The maximum sizes of a payload of new writes and of a repair. A single entry may exceed them.
 const WRITE_PAYLOAD_BYTES: usize = 16 * 1_024;
 const REPAIR_PAYLOAD_BYTES: usize = 32 * 1_024;
-/// New writes of this size wait for no further ones. A long payload often needs a retransmission on a lossy
-/// link, and its burst overflows a short queue.
-const WRITE_BATCH_BYTES: usize = 4 * 1_024;
 /// The maximum size of one response. If it is truncated, the receiver starts another exchange.
 pub(super) const RESPONSE_BYTES_MAX: usize = 256 * 1_024;
 
@@ -123,9 +121,10 @@ impl UnsentWrites {
         self.bytes = self.lanes.iter().flatten().map(|(_, bytes)| bytes).sum();
     }
 
-    /// Adapts the pacing to the backlog. Only a short payload gains from waiting.
+    /// Adapts the pacing to the backlog. Writes that fill a fragment wait for no further ones, because the
+    /// copies of a longer payload leave in one burst, which overflows a short queue.
     const fn progress(&self, flow: DeliveryProgress) -> DeliveryProgress {
-        if self.bytes >= WRITE_BATCH_BYTES { flow.for_full_payload() } else { flow }
+        if self.bytes >= FRAGMENT_BYTES { flow.for_full_payload() } else { flow }
     }
 }
 

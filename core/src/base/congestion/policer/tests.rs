@@ -64,6 +64,22 @@ fn light_loss_does_not_limit_the_rate() {
 }
 
 #[test]
+fn usual_loss_raises_the_threshold_by_a_limited_amount() {
+    // Returns whether losing one marker per `echoes` limits the rate, after losing one per `usual_echoes`.
+    let is_limited = |usual_echoes: u32, echoes: u32| {
+        let mut flow = Flow::default();
+        let mut lose_every =
+            |period| (1..=1_000).any(|count| flow.echo(u32::from(count % period == 0), 10).is_some());
+        assert!(!lose_every(usual_echoes));
+        lose_every(echoes)
+    };
+
+    assert!(is_limited(u32::MAX, 3));
+    assert!(!is_limited(9, 3));
+    assert!(is_limited(4, 2));
+}
+
+#[test]
 fn limited_path_needs_less_evidence() {
     assert_eq!(Flow::limited().until_lowered(1, 20), Some((LIMITED.markers, 40_000)));
 }
