@@ -486,6 +486,7 @@ impl Path {
         let has_queue = self.delay.has_queue();
         if has_queue {
             self.congested_at = now;
+            self.limit.forget_usual_loss();
         }
 
         match (self.delay.judge(self.window, is_minimal, marker.in_flight, feedback.lost, now), last_lost) {

@@ -150,6 +150,11 @@ impl RateLimit {
         self.interval = Interval { start, ..Interval::default() };
     }
 
+    /// Forgets the usual loss, because the path has a queue whose overflow may have caused it.
+    pub(super) const fn forget_usual_loss(&mut self) {
+        self.usual_sum = 0;
+    }
+
     /// Whether the loss is heavy so far, although there are too few markers for a decision.
     pub(super) fn suspects_policer(&self) -> bool {
         let Interval { lost, counted, .. } = self.interval;
