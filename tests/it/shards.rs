@@ -73,11 +73,15 @@ impl Workers {
 
         lan.sim.apply(Op::NameVoters { voters: 3 })?;
         lan.sim.apply(Op::NewCluster)?;
-        for &(name, count) in sets {
-            lan.sim.apply(Op::OpenShards { name: name.to_owned(), count, min_members: members, ttl })?;
-        }
         for _ in 0..members {
             lan.sim.spawn(Spawn::new().join(bruit_sim::Join::First(3)))?;
+        }
+
+        // A map that is written during the join can reach some member only after the first assignment. That
+        // member may then take an extra shard, whose later move would distort the counts.
+        lan.sim.run_for(secs(1))?;
+        for &(name, count) in sets {
+            lan.sim.apply(Op::OpenShards { name: name.to_owned(), count, min_members: members, ttl })?;
         }
 
         let mut workers = Self { lan, moves };
@@ -267,9 +271,7 @@ fn rolling_restarts_leave_no_shard_unowned_for_long() -> Checked {
 #[ignore = "deep"]
 fn leader_traffic_stays_bounded_with_the_largest_shard_set() -> Checked {
     for members in [5, 100] {
-        // The set-up needs a seed in which all maps arrive before the first assignment. Otherwise a member can
-        // take an extra shard, which moves only after `rebalance_after`.
-        let mut workers = Workers::new(2, members, &[(SHARD_SET_NAME, 4_096)], None)?;
+        let mut workers = Workers::new(1, members, &[(SHARD_SET_NAME, 4_096)], None)?;
         workers.lan.sim.run_for(secs(10))?;
         let rate = workers.take().bytes_sent[&workers.leader()] / 10;
         println!("{members} members: the leader sends {rate} B/s");
