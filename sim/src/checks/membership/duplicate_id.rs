@@ -12,7 +12,9 @@ use crate::kernel::{Check, Happening, Violation};
 /// How many epochs two processes with the same id may use while they resolve their conflict. Each further
 /// duplicate is a separate conflict with its own allowance. Refutations within an epoch are left to the
 /// incarnation check (CM4).
-const EPOCHS_MAX: usize = 8;
+const EPOCHS_MAX: u64 = 8;
+/// Duplicates whose challenges time out keep raising their epochs, with a backoff (rule A2b).
+const EPOCHS_PER_MINUTE: u64 = 2;
 
 /// Checks that when two processes have the same id, one of them stops (CM13).
 #[derive(Clone, Debug, Default)]
@@ -27,7 +29,7 @@ struct Conflict {
     /// The processes that have reported a duplicate in their current boot.
     reported: BTreeSet<Index>,
     /// The number of epochs that the processes have used since the conflict began.
-    epochs: usize,
+    epochs: u64,
 }
 
 impl Check<CheckContext<'_>> for DuplicateId {
@@ -64,8 +66,9 @@ impl Check<CheckContext<'_>> for DuplicateId {
                 let Some(conflict) = self.conflicts.get_mut(&id) else { return Ok(()) };
                 conflict.epochs += 1;
 
-                let duplicates = cx.world.processes(id).len().saturating_sub(1);
-                if conflict.epochs > EPOCHS_MAX * duplicates {
+                let duplicates = cx.world.processes(id).len().saturating_sub(1) as u64;
+                let minutes = cx.at.since(conflict.cloned).as_secs() / 60;
+                if conflict.epochs > (EPOCHS_MAX + EPOCHS_PER_MINUTE * minutes) * duplicates {
                     let text = format!(
                         "{id} and its duplicate keep refuting each other: they are at {incarnation}, \
                          in epoch {} since they met",

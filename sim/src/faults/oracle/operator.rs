@@ -116,15 +116,23 @@ pub(super) fn is_data_withheld(cluster: &Cluster<Node>) -> bool {
 }
 
 /// Gives the first member's address to each member that lacks it, because all its seeds may be outside the
-/// group. A member in another network gets the address of the first member that it can reach.
+/// group. A member in another network, or a duplicate of the first, gets the address of a connected member.
 fn introduce_strangers(sim: &mut Sim<Node>, group: &Group<'_>) -> Result<(), Violation> {
     let serving = group.serving(sim.cluster());
     let Some(&first) = serving.first() else { return Ok(()) };
+    let mut connected = vec![first];
+    let mut others: Vec<_> = group.members.iter().copied().filter(|member| *member != first).collect();
 
-    for node in group.members.iter().copied().filter(|member| *member != first) {
+    while !others.is_empty() {
         let cluster = sim.cluster();
-        let is_linked = |peer| cluster.network.topology().is_none_or(|topology| topology.link(node, peer));
-        let peer = serving.iter().copied().find(|peer| *peer != node && is_linked(*peer)).unwrap_or(first);
+        let can_meet = |node, peer| {
+            let is_linked = cluster.network.topology().is_none_or(|topology| topology.link(node, peer));
+            is_linked && cluster.id(node) != cluster.id(peer)
+        };
+        let peer_for = |node| connected.iter().copied().find(|peer| can_meet(node, *peer));
+        let node = others.remove(others.iter().position(|node| peer_for(*node).is_some()).unwrap_or(0));
+        let peer = peer_for(node).unwrap_or(first);
+        connected.extend(serving.contains(&node).then_some(node));
 
         let record = cluster.node(node).and_then(|node| node.member(cluster.id(peer)));
         if record.is_none_or(|record| !record.state.is_live() && record.addr != cluster.addr_for(node, peer))
