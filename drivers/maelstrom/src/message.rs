@@ -147,7 +147,7 @@ pub(crate) const DATAGRAM: &str = "bruit";
 /// The maximum length of a datagram's human-readable summary.
 const SUMMARY_CHARS_MAX: usize = 100;
 
-/// Serialises a datagram for another node, with a summary of its contents. The line is below 2 kB with this
+/// Serialises a datagram for another node, with a summary of its contents. The line has about 2 kB with this
 /// crate's presets, and 88 kB with the maximum MTU.
 pub(crate) fn datagram(src: &str, dest: &str, bytes: &[u8]) -> String {
     let mut line = start_line(src, dest, DATAGRAM, bytes.len() * 4 / 3 + SUMMARY_CHARS_MAX + 32);

@@ -70,7 +70,8 @@ const fn named_members(op: &Op) -> Option<u32> {
 
 /// Leaves only the membership layer in a basic plan, which then has no broadcasts.
 pub(super) fn membership_only(mut plan: Plan) -> Plan {
-    plan.acts.retain(|act| act.bytes() == 0);
+    // A basic plan can schedule a restart after the healing, which has already restarted that process.
+    plan.acts.retain(|act| act.bytes() == 0 && act.at < plan.safety);
     plan.acts.insert(0, Act { at: Duration::ZERO, op: Op::MembershipOnly });
     plan
 }

@@ -92,8 +92,8 @@ impl MajorityOnly {
 }
 
 impl Check<CheckContext<'_>> for MajorityOnly {
-    fn observe(&mut self, _: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        if cx.at < self.next_poll {
+    fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if !matches!(event, Happening::Handled { .. }) || cx.at < self.next_poll {
             return Ok(());
         }
         self.next_poll = cx.at + POLL_INTERVAL;
