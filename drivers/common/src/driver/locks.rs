@@ -40,7 +40,6 @@ impl User {
 enum Terms {
     Ttl(Duration),
     /// As a standby, with the default TTL.
-    #[cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers run singletons"))]
     Singleton,
 }
 
