@@ -257,8 +257,9 @@ fn difficult_networks_meet_their_targets() {
     let networks = [
         (957_001, "anti-entropy fetches the KV writes of the outage"),
         (957_106, "the markers of the outage do not limit the rate"),
+        (957_181, "long KV payloads do not overflow a short queue"),
         (959_372, "the usual loss of a link does not limit the rate"),
-        (959_538, "long KV payloads do not overflow a short queue"),
+        (959_538, "the copies of a KV payload do not overflow the sender's queue"),
         (959_543, "the repair stays with the member that delivers"),
     ];
 

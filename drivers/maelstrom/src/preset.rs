@@ -157,10 +157,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_preset_is_a_valid_config() {
+    fn every_preset_is_a_valid_config_with_a_small_mtu() {
         for preset in Preset::ALL {
             let config = preset.config();
             assert_eq!(config.validate(), Ok(()), "{}", preset.name());
+            assert!(config.mtu <= 1_536, "the README states this size of a datagram");
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::kernel::{Check, Happening, Violation};
 /// duplicate is a separate conflict with its own allowance. Refutations within an epoch are left to the
 /// incarnation check (CM4).
 const EPOCHS_MAX: u64 = 8;
-/// Duplicates whose challenges time out keep raising their epochs, with a backoff (rule A2b).
+/// From a round trip of one second on, challenges time out, and duplicates keep using epochs (rule A2b).
 const EPOCHS_PER_MINUTE: u64 = 2;
 
 /// Checks that when two processes have the same id, one of them stops (CM13).
@@ -67,7 +67,8 @@ impl Check<CheckContext<'_>> for DuplicateId {
                 conflict.epochs += 1;
 
                 let duplicates = cx.world.processes(id).len().saturating_sub(1) as u64;
-                let minutes = cx.at.since(conflict.cloned).as_secs() / 60;
+                let is_slow = cx.world.delays.worst_since(conflict.cloned).round_trip.as_secs() >= 1;
+                let minutes = if is_slow { cx.at.since(conflict.cloned).as_secs() / 60 } else { 0 };
                 if conflict.epochs > (EPOCHS_MAX + EPOCHS_PER_MINUTE * minutes) * duplicates {
                     let text = format!(
                         "{id} and its duplicate keep refuting each other: they are at {incarnation}, \
@@ -141,7 +142,7 @@ mod tests {
     #[test]
     fn endless_mutual_refutation_is_detected() {
         let mut history = Fixture::new(2, "CM13");
-        history.cloned(1);
+        history.cloned(1).after_secs(600);
         for epoch in 0..9 {
             history.notices(1, &Notice::Reincarnated { incarnation: incarnation(epoch, 0) });
         }
