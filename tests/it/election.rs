@@ -401,6 +401,32 @@ fn fencing_tokens_stay_ordered_when_clock_drift_makes_leases_overlap() -> Checke
     Ok(())
 }
 
+// Rule E21. The lock is free during the failover, so no holder tells the new leader of an earlier token.
+#[test]
+fn tokens_of_a_free_lock_increase_across_a_failover() -> Checked {
+    let (mut lan, leader) = Lan::with_leader(776, 3, &config(ElectionMode::Lease))?;
+    let user = (leader + 1) % 3;
+    let use_lock = |lan: &mut Lan| {
+        let token = |cluster: &Cluster<Node>| {
+            cluster.node(Index(user))?.locks().token("job", cluster.local_now(Index(user)))
+        };
+        lan.command(user, Command::Lock("job".into()))?.expect("the member may request a lock");
+        lan.until(secs(60), |cluster| token(cluster).is_some())?;
+        let granted = token(lan.sim.cluster()).expect("the lock is held");
+
+        lan.command(user, Command::Unlock("job".into()))?.expect("the holder may release its lock");
+        lan.sim.run_for(secs(1))?;
+        Ok::<_, Violation>(granted)
+    };
+
+    let mut tokens = (0..10).map(|_| use_lock(&mut lan)).collect::<Result<Vec<_>, _>>()?;
+    lan.sim.crash(Index(leader))?;
+    tokens.push(use_lock(&mut lan)?);
+
+    assert!(tokens.is_sorted_by(|earlier, later| earlier < later), "{tokens:?}");
+    Ok(())
+}
+
 // Rule F5: replay protection.
 #[test]
 #[ignore = "deep"]

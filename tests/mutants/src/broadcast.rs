@@ -25,7 +25,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "own-forward-tasks-have-no-limit",
         checks: &["CB7"],
-        patches: &[(RELAY, "3 * ERRANDS_MAX;", "30 * ERRANDS_MAX;")],
+        patches: &[
+            (RELAY, "self.len() < OPEN_MAX +", "self.len() < 10 * OPEN_MAX +"),
+            (RELAY, "self.len() >= OPEN_MAX)", "self.len() >= 10 * OPEN_MAX)"),
+            (RETRY, "self.len() >= OPEN_MAX * 3 / 4", "self.len() >= 10 * OPEN_MAX * 3 / 4"),
+        ],
         by: By::Scenario(
             "broadcast::floods::survivors_stay_within_resource_limits_after_a_crash_during_a_flood",
         ),

@@ -192,7 +192,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "stands: self.candidacy.stands && !self.lacks_quorum",
             "stands: self.candidacy.stands",
         )],
-        by: By::Scenario("sweep::long_regression_plans_pass"),
+        by: By::Plan("a-member-without-a-quorum-keeps-others-from-leading"),
     },
     Mutant {
         name: "priorities-do-not-count",

@@ -68,7 +68,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.highest_round = (self.highest_round / LOCK_TOKENS + 1) * LOCK_TOKENS;",
             "self.highest_round += 1;",
         )],
-        by: By::LocksSweep,
+        by: By::Scenario("election::tokens_of_a_free_lock_increase_across_a_failover"),
     },
     Mutant {
         name: "a-resumed-leader-grants-on-its-expired-lease",

@@ -288,7 +288,7 @@ fn main() -> ExitCode {
         eprintln!("unknown mutant {name:?}; the names are in tests/mutants/src");
         return ExitCode::from(2);
     }
-    let mut chosen: Vec<&Mutant> = all
+    let chosen: Vec<&Mutant> = all
         .iter()
         .copied()
         .filter(|mutant| asked.is_empty() || asked.iter().any(|name| name == mutant.name))
@@ -298,13 +298,8 @@ fn main() -> ExitCode {
         return check(&source, &chosen);
     }
 
-    // The switched mutants run first, while their shared build is up to date.
-    let switches = Switches::new(&source, &all);
-    chosen.sort_by_key(|mutant| switches.number(mutant).is_none());
-    let separate = chosen.iter().filter(|mutant| switches.number(mutant).is_none()).count();
-    eprintln!("building the workspace; {separate} of {} mutants need a further build", chosen.len());
-
-    match Workshop::new(&source, switches, jobs) {
+    eprintln!("building the workspace");
+    match Workshop::new(&source, Switches::new(&source, &all), jobs) {
         Ok(mut workshop) => {
             workshop.stores_plans = stores_plans;
             run(&workshop, &chosen)
@@ -346,7 +341,7 @@ fn run(workshop: &Workshop, chosen: &[&Mutant]) -> ExitCode {
 fn check(source: &Path, chosen: &[&Mutant]) -> ExitCode {
     let mut stale = 0;
     for mutant in chosen {
-        if let Err(error) = workshop::patched(source, mutant) {
+        if let Err(error) = workshop::check_fit(source, mutant) {
             stale += 1;
             println!("{:<52} STALE {error}", mutant.name);
         }

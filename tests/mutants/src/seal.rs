@@ -46,7 +46,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-new-key-is-not-passed-on",
         checks: &["CF3"],
-        patches: &[(SUBSYSTEMS, "const KEY_FANOUT: usize = 4;", "const KEY_FANOUT: usize = 0;")],
+        patches: &[(SUBSYSTEMS, "missing_key(KEY_FANOUT,", "missing_key(0,")],
         by: By::WideSweep,
     },
     Mutant {

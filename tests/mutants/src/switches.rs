@@ -1,4 +1,4 @@
-//! Compiles many mutants into one build, in which an environment variable selects the active one.
+//! Compiles all mutants into one build, in which an environment variable selects the active one.
 //!
 //! Each patched function starts with a branch that runs its patched body. Functions are found by their
 //! indentation, which rustfmt guarantees.
@@ -15,41 +15,48 @@ pub(super) const VARIABLE: &str = "BRUIT_MUTANT";
 
 const CRATE_ROOT: &str = "core/src/lib.rs";
 
-/// A function body: its file, and its byte offset in that file.
-type Position = (&'static str, usize);
+/// A function whose body can be switched. The offsets count bytes in its file.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Function {
+    file: &'static str,
+    signature: usize,
+    body: usize,
+}
 
-/// The sources with a switch for each mutant that can have one.
+/// The sources with a switch for each mutant.
 pub(super) struct Switches {
-    /// The switched mutants. A mutant's number is its index.
+    /// A mutant's number is its index.
     names: Vec<&'static str>,
     /// The contents of the changed files.
     pub(super) files: BTreeMap<&'static str, String>,
 }
 
 impl Switches {
+    /// Adds the switches of all `mutants` that fit the sources.
     pub(super) fn new(source: &Path, mutants: &[&Mutant]) -> Self {
-        let mut names = Vec::new();
-        let mut branches = BTreeMap::<Position, String>::new();
-        for mutant in mutants {
-            let Some(bodies) = patched_bodies(source, mutant) else { continue };
-            for (position, body) in bodies {
-                let branch = format!("if crate::is_mutant({}) {{ return {{ {body} }}; }}\n", names.len());
-                branches.entry(position).or_default().push_str(&branch);
+        let mut branches = BTreeMap::<Function, String>::new();
+        for (number, mutant) in mutants.iter().enumerate() {
+            for (function, body) in patched_bodies(source, mutant).unwrap_or_default() {
+                let branch = format!("if crate::is_mutant({number}) {{ return {{ {body} }}; }}\n");
+                branches.entry(function).or_default().push_str(&branch);
             }
-            names.push(mutant.name);
         }
+
         let read = |file| fs::read_to_string(source.join(file)).expect("the sources can be read");
         let mut files = BTreeMap::from([(CRATE_ROOT, read(CRATE_ROOT) + &selector())]);
-        // In reverse, so that an insertion does not move the remaining offsets.
-        for ((file, offset), branch) in branches.into_iter().rev() {
-            files.entry(file).or_insert_with(|| read(file)).insert_str(offset, &branch);
+        // In reverse, so that a change does not move the remaining offsets.
+        for (Function { file, signature, body }, branch) in branches.into_iter().rev() {
+            let text = files.entry(file).or_insert_with(|| read(file));
+            // A `const fn` could not read the environment.
+            let head = text[signature..body].replace("const fn", "fn") + &branch;
+            text.replace_range(signature..body, &head);
         }
-        Self { names, files }
+        Self { names: mutants.iter().map(|mutant| mutant.name).collect(), files }
     }
 
-    /// Returns the number that activates a mutant, or `None` if the mutant needs its own build.
-    pub(super) fn number(&self, mutant: &Mutant) -> Option<usize> {
-        self.names.iter().position(|name| *name == mutant.name)
+    /// Returns the number that activates a mutant.
+    pub(super) fn number(&self, mutant: &Mutant) -> usize {
+        self.names.iter().position(|name| *name == mutant.name).expect("every mutant has a number")
     }
 }
 
@@ -64,29 +71,35 @@ fn selector() -> String {
     )
 }
 
-/// Returns the function bodies with the mutant's patches, or `None` if a patch cannot be switched.
-fn patched_bodies(source: &Path, mutant: &Mutant) -> Option<BTreeMap<Position, String>> {
+/// Returns the function bodies with the mutant's patches, or the reason why a patch does not fit.
+pub(super) fn patched_bodies(source: &Path, mutant: &Mutant) -> Result<BTreeMap<Function, String>, String> {
     let mut bodies = BTreeMap::new();
     for &(file, from, to) in mutant.patches {
-        let text = fs::read_to_string(source.join(file)).ok()?;
-        let range = enclosing_body(&text, text.find(from)?)?;
-        let body = bodies.entry((file, range.start)).or_insert_with(|| text[range].to_owned());
+        let text = fs::read_to_string(source.join(file)).map_err(|error| format!("{file}: {error}"))?;
+        let offsets: Vec<usize> = text.match_indices(from).map(|(offset, _)| offset).collect();
+        let [offset] = offsets[..] else {
+            return Err(format!("the text to replace occurs {} times in {file}", offsets.len()));
+        };
+
+        let outside = || format!("the text to replace in {file} is not in a function that can be switched");
+        let (signature, range) = enclosing_function(&text, offset).ok_or_else(outside)?;
+        let function = Function { file, signature, body: range.start };
+        let body = bodies.entry(function).or_insert_with(|| text[range].to_owned());
         if !file.starts_with("core/src/") || !body.contains(from) {
-            return None;
+            return Err(outside());
         }
         *body = body.replace(from, to);
     }
-    Some(bodies)
+    Ok(bodies)
 }
 
-/// Returns the body of the function around `offset`, if the function can branch at run time. A `const fn`
-/// cannot, and neither can a function that returns `impl Trait`, because the branches would differ in type.
-fn enclosing_body(text: &str, offset: usize) -> Option<Range<usize>> {
+/// Returns the start of the signature and the body of the function around `offset`. A function that returns
+/// `impl Trait` does not count, because its branches would differ in type.
+fn enclosing_function(text: &str, offset: usize) -> Option<(usize, Range<usize>)> {
     let start = text[..text[..offset].rfind("fn ")?].rfind('\n')? + 1;
     let (signature, _) = text[start..].split_once("{\n")?;
     let indentation = &signature[..signature.len() - signature.trim_start().len()];
     let open = start + signature.len() + 1;
     let body = open..open + text[open..].find(&format!("\n{indentation}}}"))? + 1;
-    let can_branch = !signature.contains("const fn") && !signature.contains("-> impl");
-    (can_branch && body.contains(&offset)).then_some(body)
+    (!signature.contains("-> impl") && body.contains(&offset)).then_some((start, body))
 }

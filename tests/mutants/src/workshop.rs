@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
-use std::{env, fs, thread};
+use std::{env, fs, io, thread};
 
 use super::switches::{self, Switches};
 use super::{By, Mutant};
@@ -52,7 +52,7 @@ pub(super) type Catch = Option<(String, String)>;
 pub(super) struct Workshop {
     source: PathBuf,
     copy: PathBuf,
-    /// The build results. They stay after a run, so that the next build is incremental.
+    /// The build results. They stay after a run, so that the next one need not compile the dependencies.
     target: PathBuf,
     /// How many jobs cargo and the sweep run at a time.
     jobs: String,
@@ -66,44 +66,50 @@ impl Workshop {
     pub(super) fn new(source: &Path, switches: Switches, jobs: String) -> Result<Self, String> {
         let root = env::temp_dir().join("bruit-mutants");
         let copy = root.join("workspace");
-        let _ = fs::remove_dir_all(&copy);
-        copy_tree(source, &copy);
-
         let target = root.join("target");
         let workshop = Self { source: source.to_owned(), copy, target, jobs, switches, stores_plans: false };
-        for (file, text) in &workshop.switches.files {
-            workshop.replace(file, text)?;
-        }
-        workshop.build_simulator()?;
-        fs::copy(workshop.simulator(), workshop.healthy_simulator()).map_err(|error| error.to_string())?;
+
+        workshop.update_copy(Path::new("")).map_err(|error| format!("cannot copy the workspace: {error}"))?;
+        build(workshop.cargo("build", SCENARIOS).args(["--bin", "bruit-sim"]))?;
         Ok(workshop)
+    }
+
+    /// Updates one directory of the copy. Unchanged files keep their modification times, so that cargo does not
+    /// compile them again.
+    fn update_copy(&self, directory: &Path) -> io::Result<()> {
+        fs::create_dir_all(self.copy.join(directory))?;
+        for entry in fs::read_dir(self.copy.join(directory))? {
+            let entry = entry?;
+            if !self.source.join(directory).join(entry.file_name()).exists() {
+                fs::remove_file(entry.path()).or_else(|_| fs::remove_dir_all(entry.path()))?;
+            }
+        }
+
+        for entry in fs::read_dir(self.source.join(directory))? {
+            let entry = entry?;
+            let path = directory.join(entry.file_name());
+            if path.ends_with("target") || path.ends_with(".git") {
+                continue;
+            }
+            if entry.path().is_dir() {
+                self.update_copy(&path)?;
+                continue;
+            }
+
+            let switched = path.to_str().and_then(|file| self.switches.files.get(file));
+            let contents = switched.map_or_else(|| fs::read(entry.path()), |text| Ok(text.clone().into()))?;
+            let copy = self.copy.join(path);
+            if !fs::read(&copy).is_ok_and(|present| present == contents) {
+                fs::write(&copy, contents)?;
+                fs::set_permissions(&copy, fs::metadata(entry.path())?.permissions())?;
+            }
+        }
+        Ok(())
     }
 
     /// Looks for a check that notices this mutant.
     pub(super) fn run(&self, mutant: &Mutant) -> Result<Catch, String> {
-        let files = patched(&self.source, mutant)?;
-        if self.switches.number(mutant).is_some() {
-            return self.catch(mutant);
-        }
-        let mut originals = Vec::new();
-        for (file, text) in files {
-            originals.push((file, self.replace(file, &text)?));
-        }
-        let catch = self.catch(mutant);
-        for (file, text) in originals {
-            self.replace(file, &text)?;
-        }
-        catch
-    }
-
-    /// Overwrites a file of the copy, and returns its previous contents.
-    fn replace(&self, file: &str, text: &str) -> Result<String, String> {
-        let path = self.copy.join(file);
-        let replaced = fs::read_to_string(&path).and_then(|before| fs::write(&path, text).map(|()| before));
-        replaced.map_err(|error| format!("{file}: {error}"))
-    }
-
-    fn catch(&self, mutant: &Mutant) -> Result<Catch, String> {
+        check_fit(&self.source, mutant)?;
         match mutant.by {
             By::Sweep => self.sweep_in_slices("basic", mutant),
             By::WideSweep => self.sweep_in_slices("wide", mutant),
@@ -115,17 +121,13 @@ impl Workshop {
             By::MixedSweep => self.sweep_in_slices("mixed", mutant),
             By::SmallSweep => self.sweep_in_slices("small", mutant),
             By::RestartsSweep => self.sweep_in_slices("restarts", mutant),
-            By::Plan(name) => {
-                self.build_simulator()?;
-                self.catch_with_plan(&regression_plan(&self.source, name), mutant)
-            }
+            By::Plan(name) => self.catch_with_plan(&regression_plan(&self.source, name), mutant),
             By::Scenario(name) => self.test(SCENARIOS, name, mutant),
             By::Model(name) | By::Unit(name) => self.test(CORE_TESTS, name, mutant),
         }
     }
 
     fn sweep_in_slices(&self, plans: &str, mutant: &Mutant) -> Result<Catch, String> {
-        self.build_simulator()?;
         let stored = self.stored_plan(mutant);
         if stored.exists()
             && let Some(catch) = self.catch_with_plan(&stored, mutant)?
@@ -174,7 +176,8 @@ impl Workshop {
             return Ok(failures);
         }
 
-        let healthy = self.sweep(&mut Command::new(self.healthy_simulator()), plans, seeds)?;
+        // A seed that also fails without the mutant catches nothing.
+        let healthy = self.sweep(&mut Command::new(self.simulator()), plans, seeds)?;
         failures.retain(|failure| {
             !healthy.iter().any(|other| other == failure || other.seed == failure.seed && !other.is_miss)
         });
@@ -242,31 +245,20 @@ impl Workshop {
         Ok((!passes).then(|| ("yes".to_owned(), name.to_owned())))
     }
 
-    /// Turns on the mutant's switch, if it has one.
+    /// Turns on the mutant's switch.
     fn activate<'a>(&self, command: &'a mut Command, mutant: &Mutant) -> &'a mut Command {
-        command.envs(self.switches.number(mutant).map(|number| (switches::VARIABLE, number.to_string())))
-    }
-
-    fn build_simulator(&self) -> Result<(), String> {
-        build(self.cargo("build", SCENARIOS).args(["--bin", "bruit-sim"]))
+        command.env(switches::VARIABLE, self.switches.number(mutant).to_string())
     }
 
     fn cargo(&self, subcommand: &str, selection: &[&str]) -> Command {
         let mut cargo = Command::new("cargo");
         cargo.args([subcommand, "--quiet"]).args(selection).current_dir(&self.copy);
         cargo.env("CARGO_TARGET_DIR", &self.target).env("CARGO_BUILD_JOBS", &self.jobs);
-        // An incremental build needs many codegen units.
-        cargo.env("CARGO_INCREMENTAL", "1").env_remove("CARGO_PROFILE_LONG_CODEGEN_UNITS");
         cargo
     }
 
     fn simulator(&self) -> PathBuf {
         self.target.join("long/bruit-sim")
-    }
-
-    /// The simulator without a mutant. A seed that also fails there catches nothing.
-    fn healthy_simulator(&self) -> PathBuf {
-        self.target.join("healthy-sim")
     }
 }
 
@@ -316,8 +308,8 @@ fn failure(line: &str) -> Option<Failure> {
     Some(Failure { seed: seed.parse().ok()?, check, is_miss: miss.is_some() })
 }
 
-/// The files of a mutant with its bug.
-pub(super) fn patched(sources: &Path, mutant: &Mutant) -> Result<BTreeMap<&'static str, String>, String> {
+/// Checks that a mutant's plan or test exists, and that its patches fit the sources.
+pub(super) fn check_fit(sources: &Path, mutant: &Mutant) -> Result<(), String> {
     if let By::Plan(name) = mutant.by {
         plan_seed(&regression_plan(sources, name))?;
     } else if let By::Scenario(name) = mutant.by {
@@ -325,20 +317,7 @@ pub(super) fn patched(sources: &Path, mutant: &Mutant) -> Result<BTreeMap<&'stat
     } else if let By::Model(name) | By::Unit(name) = mutant.by {
         find_test(&sources.join("core/src"), name)?;
     }
-
-    let mut files = BTreeMap::new();
-    for (file, from, to) in mutant.patches {
-        let text = match files.remove(file) {
-            Some(text) => text,
-            None => fs::read_to_string(sources.join(file)).map_err(|error| format!("{file}: {error}"))?,
-        };
-        let times = text.matches(from).count();
-        if times != 1 {
-            return Err(format!("the text to replace occurs {times} times in {file}"));
-        }
-        files.insert(*file, text.replace(from, to));
-    }
-    Ok(files)
+    switches::patched_bodies(sources, mutant).map(drop)
 }
 
 /// Checks that the file of a test's module defines the test. That module may be inline in its parent's file.
@@ -349,22 +328,6 @@ fn find_test(root: &Path, name: &str) -> Result<(), String> {
     let mut files = path.ancestors().skip(1).take(2).map(|module| module.with_extension("rs"));
     let exists = files.any(|file| fs::read_to_string(file).is_ok_and(|text| text.contains(&definition)));
     if exists { Ok(()) } else { Err(format!("there is no test {name}")) }
-}
-
-fn copy_tree(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("the workshop can be written");
-    for entry in fs::read_dir(from).expect("the sources can be read") {
-        let path: PathBuf = entry.expect("an entry").path();
-        let name = path.file_name().expect("an entry has a name");
-        if name == "target" || name == ".git" {
-            continue;
-        }
-        if path.is_dir() {
-            copy_tree(&path, &to.join(name));
-        } else {
-            fs::copy(&path, to.join(name)).expect("the workshop can be written");
-        }
-    }
 }
 
 /// Runs a command, and stops it with all that it has started if it takes too long.
