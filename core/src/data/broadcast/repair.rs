@@ -538,6 +538,9 @@ impl Repairs {
                     let has_advanced = schedule.first_available.is_none_or(|known| known != (from, seq));
                     schedule.first_available = Some((from, seq));
                     if has_advanced && schedule.expected.ends_before(seq) {
+                        // The request must go to this member. Another one would be asked for the evicted
+                        // messages again, and its response would cause the next request at once.
+                        schedule.attempts = schedule.attempts.min(QUEUED_ATTEMPTS_MAX - 1);
                         schedule.due = now;
                         bcx.deadlines.arm_by(Timer::Request, now, now);
                     }
