@@ -83,6 +83,8 @@ struct RequestSchedule {
     /// The receiver of the current request, and what is still expected from it.
     requested_from: Option<NodeId>,
     expected: Expected,
+    /// The highest sequence number in any request so far.
+    highest_requested: u64,
     /// The member that last reported which messages it has, and the first missing message among them.
     first_available: Option<(NodeId, u64)>,
     /// Whether `requested_from` has reported that it has the messages. If so, they are probably in its send
@@ -230,13 +232,14 @@ impl Repairs {
     ) {
         let Some(schedule) = self.schedules.get_mut(&(id.origin, id.epoch)) else { return };
         let now = bcx.cx.now;
-        if matches!(task, ForwardTask::Keep { .. }) {
-            schedule.patience.on_progress(from);
-        }
 
         match task {
-            ForwardTask::Keep { age } if age > 0 && schedule.requested_from == Some(from) => {
-                schedule.due = schedule.due.max(now + response_timeout(bcx));
+            // A collector sends new messages in the same form. They are no response, and may never end.
+            ForwardTask::Keep { age } if id.seq <= schedule.highest_requested => {
+                schedule.patience.on_progress(from);
+                if age > 0 && schedule.requested_from == Some(from) {
+                    schedule.due = schedule.due.max(now + response_timeout(bcx));
+                }
             }
             ForwardTask::Relay { .. } if id.seq >= schedule.relayed => {
                 schedule.relayed = id.seq;
@@ -309,6 +312,7 @@ impl Repairs {
             return None;
         }
 
+        let age = age.min(search_time_max(bcx));
         let is_polling = age >= settings.lost_after;
         let ranges: Vec<(u64, u64)> = if is_polling {
             if !self.poll(origin, epoch, bcx) {
@@ -370,6 +374,8 @@ impl Repairs {
         schedule.attempts = schedule.attempts.saturating_add(1);
         schedule.requested_from = to;
         schedule.expected = Expected::new(&runs);
+        schedule.highest_requested =
+            runs.iter().map(|run| run.last).fold(schedule.highest_requested, u64::max);
 
         // An unlimited backoff would delay the poll, and let each silent member prolong it by minutes. With
         // per-origin order, that holds back all later messages.
@@ -643,6 +649,17 @@ pub(super) fn on_order_due(bcx: &mut BroadcastCtx<'_, '_>) {
     }
     if let Some(next) = bcx.log.waiting().map(|(_, until)| until).min() {
         bcx.arm_by(Timer::Order, next);
+    }
+}
+
+/// Returns the longest time for which a missing message counts as searched.
+///
+/// A new member may not know those that cache the history yet, so it searches for a whole `lost_after`. With
+/// per-origin order, that would hold back all new messages whenever the history is incomplete (rule C4).
+fn search_time_max(bcx: &BroadcastCtx<'_, '_>) -> Duration {
+    match (bcx.settings().history, bcx.settings().order) {
+        (History::Cached, Order::Arrival) => bcx.log.time_since_join(bcx.cx.now),
+        _ => Duration::MAX,
     }
 }
 

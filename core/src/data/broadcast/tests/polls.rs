@@ -2,9 +2,11 @@
 
 use core::time::Duration;
 
-use super::lan;
-use crate::config::{BroadcastConfig, Order};
-use crate::lan::Lan;
+use super::{config, lan};
+use crate::MemberState;
+use crate::api::command::Command;
+use crate::config::{BroadcastConfig, History, Order};
+use crate::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 
 const LOST_AFTER_MILLIS: u64 = 5_000;
@@ -111,4 +113,44 @@ fn long_timeout_does_not_multiply_with_the_members_that_miss_probes() {
 
     run_without(&mut lan, "blocked", LOST_AFTER_MILLIS + 75_000);
     assert_eq!(lan.delivered(2), ["lost 1-1", "later"]);
+}
+
+// Rule C4.
+#[test]
+fn joiner_keeps_searching_for_history_that_its_seed_lacks() {
+    let broadcast = BroadcastConfig {
+        history: History::Cached,
+        lost_after: Duration::from_millis(LOST_AFTER_MILLIS),
+        ..BroadcastConfig::relay()
+    };
+    let mut lan = lan(2, broadcast.clone());
+    lan.send_text(1, "payload");
+    run_without(&mut lan, "payload", 4_000);
+    lan.set_broken_links([(1, 2), (2, 1)]);
+    lan.run(20_000);
+    assert_eq!(lan.member_state(2, 1), Some(MemberState::Down));
+
+    // The seed knows that the message exists, and is at first the only member to ask.
+    lan.start_with_seeds(3, boot(3, 1), &config(broadcast), &[2]);
+    lan.run(1_000);
+    assert!(lan.delivered(3).is_empty());
+
+    lan.command(3, Command::AddPeer(addr(1)));
+    lan.run(LOST_AFTER_MILLIS);
+    assert_eq!(lan.delivered(3), ["payload"]);
+}
+
+// Rule C17.
+#[test]
+fn stream_of_new_messages_does_not_postpone_a_request() {
+    // One of the two origins is the collector, whose batches look like responses.
+    for (origin, receiver) in [(1, 2), (2, 1)] {
+        let mut lan = lan(2, BroadcastConfig::collected());
+        lan.send_text(origin, "payload");
+        for step in 0..60 {
+            lan.send_text(origin, "stream");
+            run_without(&mut lan, if step < 20 { "payload" } else { "nothing" }, 70);
+        }
+        assert!(lan.delivered(receiver).contains(&"payload".into()), "from {origin}");
+    }
 }
