@@ -192,7 +192,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "stands: self.candidacy.stands && !self.lacks_quorum",
             "stands: self.candidacy.stands",
         )],
-        by: By::Plan("a-member-without-a-quorum-keeps-others-from-leading"),
+        by: By::Unit("coordination::election::tests::bully_without_a_quorum_withdraws_its_candidacy"),
     },
     Mutant {
         name: "priorities-do-not-count",

@@ -160,7 +160,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "estimate.min((deadline.since(cx.now) / 4)",
             "estimate.min((deadline.since(cx.now) * 1_000)",
         )],
-        by: By::Plan("a-stale-round-trip-outlasts-a-query"),
+        by: By::Unit("data::query::tests::direct::query_is_retried_in_time_after_a_long_delay_has_ended"),
     },
     Mutant {
         name: "a-stale-round-trip-delays-register-retries",

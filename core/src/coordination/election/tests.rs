@@ -304,3 +304,18 @@ fn leader_keeps_its_lease_while_changing_one_voter_at_a_time() {
     lan.run(30_000);
     assert_eq!(lan.leader(), leader);
 }
+
+// Rule E10.
+#[test]
+fn bully_without_a_quorum_withdraws_its_candidacy() {
+    let mut config = config(ElectionMode::Bully);
+    config.election.needs_quorum = true;
+    let mut lan = lease_cluster(5, &config);
+    let higher_candidates = |lan: &Lan| lan.nodes[&4].election().election.higher_candidates;
+    assert_eq!(higher_candidates(&lan), 1);
+
+    lan.set_broken_links((1..=3).flat_map(|id| [(id, 4), (id, 5)]));
+    lan.run(40_000);
+    assert_eq!(lan.member_state(4, 5), Some(crate::MemberState::Alive));
+    assert_eq!(higher_candidates(&lan), 0);
+}

@@ -234,3 +234,23 @@ fn query_is_accepted_from_a_forgotten_member_that_reuses_its_epoch() {
         assert_eq!(deliveries(&lan), [1, 1], "epoch {epoch}: each query runs once, despite retransmissions");
     }
 }
+
+// Rule C15.
+#[test]
+fn query_is_retried_in_time_after_a_long_delay_has_ended() {
+    let mut lan = lan(2);
+    for millis in [100, 200, 400, 800] {
+        lan.delay = Duration::from_millis(millis);
+        lan.run(15_000);
+    }
+    lan.delay = Duration::from_millis(1);
+
+    // The estimate of the round trip now exceeds the query's timeout.
+    lan.dropped_kinds = std::vec![Kind::DirectQuery];
+    lan.command(1, command(&[2], Query::new("load", "").within(Duration::from_millis(1_200))));
+    lan.run(10);
+    lan.dropped_kinds.clear();
+
+    respond(&mut lan, 1_100);
+    assert_eq!(responses(&lan, 1).len(), 1);
+}
