@@ -69,7 +69,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "?.token(*shard, now)",
             "?.final_token(*shard, now)",
         )],
-        by: By::MixedSweep,
+        by: By::Unit("coordination::requests::tests::request_is_not_taken_while_its_shard_must_move"),
     },
     Mutant {
         name: "a-request-that-times-out-counts-as-unhandled",
@@ -79,7 +79,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "then_some(RequestFailure::Unknown)",
             "then_some(RequestFailure::Unavailable)",
         )],
-        by: By::MixedSweep,
+        by: By::SmallSweep,
     },
     Mutant {
         name: "a-silent-owner-is-never-polled",
@@ -89,6 +89,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "(!self.backlog.is_empty() && due < Time::MAX)",
             "(!self.backlog.is_empty() && due < Time::MAX && self.timeouts == 0)",
         )],
-        by: By::MixedSweep,
+        by: By::Unit("coordination::requests::tests::requests_pass_a_broken_link_in_either_direction"),
     },
 ];

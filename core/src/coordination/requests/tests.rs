@@ -264,6 +264,28 @@ fn waiting_request_follows_a_hand_over_but_a_taken_one_stays() {
 
 // Rule J4.
 #[test]
+fn request_is_not_taken_while_its_shard_must_move() {
+    let mut cluster = Cluster { echoes: false, ..Cluster::new() };
+    cluster.send_within(SENDER, "order", Duration::from_secs(30));
+    let token = cluster.token(OWNER).expect("the member owns the shard");
+
+    // The application does not release the shard, so its lock remains valid for the last writes.
+    cluster.set_weight(STANDBY, 1);
+    cluster.set_weight(OWNER, 0);
+    for _ in 0..1_500 {
+        if cluster.token(OWNER).is_some() {
+            cluster.lan.run(10);
+        }
+    }
+    let shards = cluster.lan.nodes[&OWNER].shards(SET).expect("the set is open");
+    assert_eq!([cluster.token(OWNER), shards.final_token(0, cluster.lan.now)], [None, Some(token)]);
+
+    cluster.lan.command(OWNER, Command::TakeRequest { set: SET.into(), shard: 0, token });
+    assert!(!cluster.lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::RequestTaken(_))));
+}
+
+// Rule J4.
+#[test]
 fn request_is_not_taken_with_another_token() {
     let mut cluster = Cluster { echoes: false, ..Cluster::new() };
     cluster.send(SENDER, "order");
