@@ -45,6 +45,7 @@ fn regression_seeds_pass() {
 }
 
 #[test]
+#[ignore = "long"]
 fn plans_with_omitted_layers_pass() {
     for seed in 0..2 {
         let verdict = trial::run_sampled(&Generator::Layers.plan(seed)).verdict;

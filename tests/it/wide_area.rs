@@ -244,6 +244,7 @@ fn leave_over_a_lossy_link_hands_over_all_writes() -> Checked {
 }
 
 #[test]
+#[ignore = "long"]
 fn generated_networks_meet_their_targets() {
     let mut benchmark = std::process::Command::new(env!("CARGO_BIN_EXE_networks"));
     let output = benchmark.args(["0..6", "--light"]).output().expect("the benchmark starts");

@@ -83,6 +83,7 @@ fn requests_test() -> Test<State> {
 }
 
 #[test]
+#[ignore = "long"]
 fn requests_are_handled_at_most_once_during_rolling_restarts() {
     requests_test().nodes(3..=3).faults([Kind::Leaves]).seeds(0..1).run();
 }

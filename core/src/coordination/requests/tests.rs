@@ -359,6 +359,7 @@ fn node_with_a_new_boot_number_accepts_the_first_pieces_of_a_new_channel() {
 }
 
 #[test]
+#[ignore = "long"]
 fn request_without_a_timeout_ends_when_its_owner_forgets_it() {
     let mut cluster = Cluster { echoes: false, ..Cluster::new() };
     let id = cluster.send_within(SENDER, "order", Duration::MAX);

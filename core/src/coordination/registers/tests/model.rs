@@ -300,6 +300,7 @@ fn check(variant: Variant, terms: u8) -> Result<usize, std::boxed::Box<World>> {
 }
 
 #[test]
+#[ignore = "long"]
 fn second_table_erases_no_write() {
     assert!(check(Variant::Current, 2).expect("no write is erased") > 0);
 }

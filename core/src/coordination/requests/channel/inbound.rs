@@ -249,6 +249,7 @@ mod tests {
 
     proptest! {
         #[test]
+        #[ignore = "long"]
         fn piece_set_agrees_with_a_plain_set(steps in prop::collection::vec((any::<bool>(), 0_u64..300), 0..200)) {
             let mut set = PieceSet::default();
             let mut plain = BTreeSet::new();

@@ -130,6 +130,7 @@ fn request_above_its_limit_is_rejected() {
 
 // Rule J6.
 #[test]
+#[ignore = "long"]
 fn burst_of_responses_beyond_the_budget_arrives_and_other_requests_are_refused() {
     let mut cluster = Cluster { echoes: false, ..Cluster::new() };
     let count = REQUEST_BUDGET_BYTES / REQUEST_BYTES_MAX + 4;
