@@ -6,8 +6,8 @@ use std::io::{self, Write};
 
 use lzma_rust2::{LzmaOptions, LzmaWriter};
 
-/// The maximum size of the page in bytes.
-pub const PAGE_MAX: usize = 600_000;
+/// The maximum size of the page in bytes. The page contains the whole core and the simulator, so it grows with them.
+pub const PAGE_MAX: usize = 700_000;
 
 /// The ASCII characters that are not digits, in ascending order. HTML parsers replace NUL, tools convert line
 /// endings, and `<` could end the element that holds the text.
