@@ -6,7 +6,7 @@ use std::io::{self, Write};
 
 use lzma_rust2::{LzmaOptions, LzmaWriter};
 
-/// The maximum size of the page in bytes. The page contains the whole core and the simulator, so it grows with them.
+/// The maximum size of the page in bytes. It contains the whole core and the simulator, and grows with them.
 pub const PAGE_MAX: usize = 700_000;
 
 /// The ASCII characters that are not digits, in ascending order. HTML parsers replace NUL, tools convert line
