@@ -72,8 +72,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["A2b"],
         patches: &[(
             IDENTITY,
-            "            Some(challenge) if challenge.nonce != 0 && challenge.nonce == nonce => {",
-            "            Some(challenge) if challenge.nonce == 0 && challenge.nonce == nonce => {",
+            "self.challenge.filter(|own| own.nonce != 0 && own.nonce == nonce)",
+            "self.challenge.filter(|own| own.nonce == 0 && own.nonce == nonce)",
         )],
         by: MODEL,
     },

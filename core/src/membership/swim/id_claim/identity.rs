@@ -356,10 +356,9 @@ impl Identity {
             return;
         }
 
-        let jumps =
-            self.duplicates.iter().find(|known| known.boot == duplicate).map_or(0, |known| known.jumps);
         // A duplicate that keeps raising its epoch above this process's is running, although challenges do
         // not reach it. Wait exponentially longer before raising the local epoch again.
+        let jumps = self.jumps_above(duplicate);
         let rounds = 4_u16.saturating_pow(jumps.into()).div_ceil(2).min(CHALLENGE_ROUNDS_MAX);
         let timeout = if jumps == 0 { CHALLENGE_TIMEOUT } else { CHALLENGE_TIMEOUT_MAX };
         self.challenge = Some(IdChallenge {
@@ -418,9 +417,20 @@ impl Identity {
         Step::Jump(reported)
     }
 
+    /// Returns how often a timeout has made this process move above the process `boot`.
+    ///
+    /// An unidentified process may be any duplicate. A separate count for it would restart the backoff
+    /// whenever signed and unsigned reports of one duplicate alternate.
+    fn jumps_above(&self, boot: u64) -> u8 {
+        let may_be_same =
+            |known: &&Duplicate| known.boot == boot || [known.boot, boot].contains(&UNKNOWN_BOOT);
+        self.duplicates.iter().filter(may_be_same).map(|known| known.jumps).max().unwrap_or(0)
+    }
+
+    /// Records a move above the process `boot`, which takes over the count of the unidentified process.
     fn count_jump(&mut self, boot: u64) {
-        let jumps = self.duplicates.iter().find(|known| known.boot == boot).map_or(0, |known| known.jumps);
-        self.duplicates.retain(|known| known.boot != boot);
+        let jumps = self.jumps_above(boot);
+        self.duplicates.retain(|known| ![boot, UNKNOWN_BOOT].contains(&known.boot));
         if self.duplicates.len() == DUPLICATES_MAX {
             self.duplicates.remove(0);
         }
@@ -462,22 +472,22 @@ impl Identity {
             return Answer::Own(Reaction::Nothing);
         }
 
-        match self.challenge {
-            // The challenge came back because the relaying member has this process's address. Keep waiting,
-            // because the duplicate was also challenged at another address and may still respond.
-            Some(challenge)
-                if challenge.nonce != 0 && challenge.nonce == nonce && challenge.has_remote_target(addr) =>
-            {
-                Answer::Own(Reaction::Nothing)
-            }
-            Some(challenge) if challenge.nonce != 0 && challenge.nonce == nonce => {
-                // This process now has the duplicate's last known address, so the duplicate has exited.
-                self.challenge = None;
-                let above = challenge.reported.epoch >= self.incarnation.epoch;
-                Answer::Own(if above { Reaction::Jump(challenge.reported) } else { Reaction::Nothing })
-            }
-            _ => Answer::Claim,
+        let Some(challenge) = self.challenge.filter(|own| own.nonce != 0 && own.nonce == nonce) else {
+            return Answer::Claim;
+        };
+
+        // The challenge may have come back only because the relaying member's record is outdated. Keep
+        // waiting if the duplicate was also challenged at another address, or has shown that it runs by
+        // moving above this process again.
+        let is_above = challenge.reported.epoch >= self.incarnation.epoch;
+        let is_above_again = is_above && self.jumps_above(challenge.duplicate) > 0;
+        if challenge.has_remote_target(addr) || (is_above_again && challenge.route.addr.is_none()) {
+            return Answer::Own(Reaction::Nothing);
         }
+
+        // This process now has the duplicate's last known address, so the duplicate has exited.
+        self.challenge = None;
+        Answer::Own(if is_above { Reaction::Jump(challenge.reported) } else { Reaction::Nothing })
     }
 
     /// Handles the response of a process that uses this node's id.
@@ -557,8 +567,6 @@ impl Identity {
 
 #[cfg(test)]
 mod tests {
-    use alloc::vec::Vec;
-
     use super::*;
 
     const NOW: Time = Time::from_secs(100);
@@ -599,6 +607,33 @@ mod tests {
         let step = identity.step(now, nonce);
         let Step::Ask { nonce, .. } = step else { panic!("{step:?}") };
         nonce
+    }
+
+    /// Lets the pending challenge time out, and moves above its process. Returns the wait in seconds.
+    fn time_out(identity: &mut Identity, now: &mut Time) -> u64 {
+        let start = *now;
+        loop {
+            match identity.step(*now, 77) {
+                Step::Sleep(until) => *now = until,
+                Step::Ask { .. } => {}
+                Step::Jump(reported) => {
+                    assert!(identity.jump_epoch(reported, 0));
+                    return now.since(start).as_secs();
+                }
+                Step::Done => panic!("the duplicate has the higher epoch, so a jump must follow"),
+            }
+        }
+    }
+
+    /// Reports a live process with a smaller rank, one epoch above the local one.
+    fn report_duplicate(identity: &mut Identity, is_signed: bool, now: Time) {
+        let update = senior(identity.incarnation().epoch + 1);
+        let reaction = if is_signed {
+            identity.on_update_with_boot(update, addr(1), now)
+        } else {
+            identity.on_update_without_boot(update.incarnation, false, true, now)
+        };
+        assert_eq!(reaction, Reaction::Nothing);
     }
 
     #[test]
@@ -722,30 +757,54 @@ mod tests {
         assert_eq!(identity.incarnation(), Incarnation::first(10));
     }
 
+    // Rule A2b.
     #[test]
     fn epoch_is_raised_with_exponential_backoff_while_a_duplicate_is_unreachable() {
+        // Each bit selects whether one report identifies the duplicate.
+        for signed in 0..32 {
+            let mut identity = identity(2, 4);
+            let mut now = NOW;
+            let waits = [0, 1, 2, 3, 4].map(|report| {
+                report_duplicate(&mut identity, signed >> report & 1 == 1, now);
+                time_out(&mut identity, &mut now)
+            });
+
+            assert_eq!(waits, [1, 4, 16, 60, 60], "{signed:05b}");
+        }
+    }
+
+    // Rule A2b.
+    #[test]
+    fn backoff_for_one_duplicate_does_not_delay_the_move_above_another_process() {
         let mut identity = identity(2, 4);
         let mut now = NOW;
-        let mut waits = Vec::new();
-        for _ in 0..5 {
-            let start = now;
-            let above = senior(identity.incarnation().epoch + 1);
-            assert_eq!(identity.on_update_with_boot(above, addr(1), now), Reaction::Nothing);
-
-            let reported = loop {
-                match identity.step(now, 77) {
-                    Step::Sleep(until) => now = until,
-                    Step::Ask { .. } => {}
-                    Step::Jump(reported) => break reported,
-                    Step::Done => panic!("the duplicate has the higher epoch, so a jump must follow"),
-                }
-            };
-            waits.push(now.since(start).as_millis());
-            assert!(identity.jump_epoch(reported, 0));
+        for is_signed in [false, true] {
+            report_duplicate(&mut identity, is_signed, now);
+            time_out(&mut identity, &mut now);
         }
 
-        let seconds: Vec<u128> = waits.iter().map(|wait| wait.div_ceil(1_000)).collect();
-        assert_eq!(seconds, [1, 4, 16, 60, 60]);
+        let other = UpdateWithBoot { boot: 9, rank: None, ..senior(identity.incarnation().epoch + 1) };
+        assert_eq!(identity.on_update_with_boot(other, addr(1), now), Reaction::Nothing);
+        assert_eq!(time_out(&mut identity, &mut now), 1);
+    }
+
+    // Rule A2b.
+    #[test]
+    fn challenge_that_an_outdated_member_relays_back_does_not_end_the_backoff() {
+        let mut identity = identity(2, 4);
+        let mut now = NOW;
+        report_duplicate(&mut identity, false, now);
+        time_out(&mut identity, &mut now);
+
+        report_duplicate(&mut identity, false, now);
+        let nonce = ask(&mut identity, now, 41);
+        assert_eq!(identity.on_id_challenge(nonce, addr(1), now), Answer::Own(Reaction::Nothing));
+        assert_eq!(time_out(&mut identity.clone(), &mut now), 4);
+
+        // After a move for another reason, the challenge has nothing left to wait for.
+        assert!(identity.jump_epoch(identity.incarnation(), 1));
+        assert_eq!(identity.on_id_challenge(nonce, addr(1), now), Answer::Own(Reaction::Nothing));
+        assert_eq!(identity.step(now, 42), Step::Done);
     }
 
     // Rule A2c.
