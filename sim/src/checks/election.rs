@@ -19,6 +19,7 @@ pub(super) use progress::LockProgress;
 pub(super) use stop::TimeToStop;
 pub(super) use tokens::{TokenHistory, Tokens, record_token};
 
+use bruit_core::admin::{AdminOp, AdminRequest};
 use bruit_core::quorum::{Roster, RosterChange};
 use bruit_core::{Command, ElectionMode, Life};
 
@@ -65,13 +66,19 @@ pub(super) fn generation_of(index: Index, cx: &CheckContext<'_>) -> Life {
     cx.node(index).map_or(Life::UNKNOWN, |node| node.quorum().life())
 }
 
-/// Returns the roster that a command forces.
-pub(super) const fn forced_roster(command: &Command) -> Option<&Roster> {
+/// Returns the roster change that a command requests.
+pub(super) const fn roster_change(command: &Command) -> Option<&RosterChange> {
     match command {
-        Command::ChangeRoster(RosterChange::Force(roster))
-        | Command::ChangeRosterChecked(RosterChange::Force(roster)) => Some(roster),
+        Command::ChangeRoster(change)
+        | Command::ChangeRosterChecked(change)
+        | Command::Administer(AdminRequest { op: AdminOp::ChangeRoster(change), .. }) => Some(change),
         _ => None,
     }
+}
+
+/// Returns the roster that a command forces.
+pub(super) const fn forced_roster(command: &Command) -> Option<&Roster> {
+    if let Some(RosterChange::Force(roster)) = roster_change(command) { Some(roster) } else { None }
 }
 
 /// Returns whether a command changes the candidates or the roster.

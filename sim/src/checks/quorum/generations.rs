@@ -8,7 +8,7 @@ use bruit_core::{Command, Life, Node, NodeId, Time};
 use crate::base::Index;
 use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
-use crate::checks::election::generation_of;
+use crate::checks::election::{generation_of, roster_change};
 use crate::kernel::{Check, Happening, Memory, Violation};
 
 /// Checks that a stale disk affects no other member (CQ3). The check runs when a process starts to follow a
@@ -133,12 +133,12 @@ fn is_recent(at: Option<&Time>, cx: &CheckContext<'_>) -> bool {
 impl Check<CheckContext<'_>> for Lives {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
-            Happening::Command {
-                node,
-                command: Command::ChangeRoster(_) | Command::ChangeRosterChecked(_),
+            Happening::Command { node, command } if roster_change(command).is_some() => {
+                self.authorized.insert(node);
             }
-            | Happening::Cloned { node, .. }
-            | Happening::Restarted { node, memory: Memory::Snapshot } => _ = self.authorized.insert(node),
+            Happening::Cloned { node, .. } | Happening::Restarted { node, memory: Memory::Snapshot } => {
+                _ = self.authorized.insert(node)
+            }
             Happening::Command { node, command: Command::NameVoters(_) } => _ = self.may_create.insert(node),
             Happening::Crashed { node } => {
                 self.followed.remove(&node);
@@ -178,6 +178,7 @@ impl Check<CheckContext<'_>> for Lives {
 #[cfg(test)]
 mod tests {
     use bruit_core::Command;
+    use bruit_core::admin::{AdminOp, AdminRequest};
     use bruit_core::quorum::{Roster, RosterChange};
 
     use super::super::voter;
@@ -188,12 +189,11 @@ mod tests {
         let mut history = Fixture::new(1, "CQ3");
         history.sets_node(0, voter(1, 3, 1)).assert_violation("no majority of its voters is present");
 
-        let mut history = Fixture::new(1, "CQ3");
         let replace = RosterChange::Replace(Roster::default());
-        history
-            .receives_command(0, &Command::ChangeRoster(replace))
-            .sets_node(0, voter(1, 3, 1))
-            .assert_passes();
+        let request = AdminRequest::new(AdminOp::ChangeRoster(replace.clone()));
+        for command in [Command::ChangeRoster(replace), Command::Administer(request)] {
+            Fixture::new(1, "CQ3").receives_command(0, &command).sets_node(0, voter(1, 3, 1)).assert_passes();
+        }
     }
 
     #[test]
