@@ -204,6 +204,11 @@ impl CheckContext<'_> {
         Exemption::ResumedSnapshot.when(self.world.has_resumed_snapshot(self.world.id(node)))
     }
 
+    /// Returns the exemption for a process whose locks and shards the leader may not know as its own.
+    pub(super) fn unknown_grants(&self, node: Index) -> Option<Exemption> {
+        self.snapshot(node).or(Exemption::ForgedGrant.when(self.world.forgeries.has_grant))
+    }
+
     pub(super) fn duplicate(&self, id: NodeId) -> Option<Exemption> {
         Exemption::DuplicateId.when(self.world.has_duplicate(id))
     }

@@ -28,6 +28,8 @@ exemptions! {
         DuplicateVoter: "each voter is a single process",
         /// A spoofer has voted in place of a voter.
         ForgedVote: "nobody forges datagrams",
+        /// A spoofer has sent a lock message, such as a grant in place of the leader.
+        ForgedGrant: "nobody forges datagrams",
         /// A member has led under a roster whose successor one of its voters had lost with its disk.
         OutdatedRoster: "can cause a second leader** during a partition, if the roster has changed",
         /// Voters trust their disks, but most of them have lost theirs (rule E25).

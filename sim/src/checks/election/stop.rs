@@ -59,7 +59,7 @@ impl TimeToStop {
 
         match self.holders.insert((generation_of(node, cx), name.to_owned()), holder) {
             Some(former) if cx.at < former.stops_by && (former.node != node || former.has_crashed) => {
-                if cx.is_excused(cx.snapshot(former.node).or(cx.snapshot(node))) {
+                if cx.is_excused(cx.snapshot(former.node).or(cx.unknown_grants(node))) {
                     return Ok(());
                 }
                 let early = former.stops_by.since(cx.at);

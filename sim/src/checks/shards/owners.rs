@@ -44,7 +44,7 @@ impl Check<CheckContext<'_>> for OneOwner {
         };
 
         let other = self.0.insert(key.clone(), (node, token)).filter(owns).map(|(other, _)| other);
-        let exemption = cx.snapshot(node).or(other.and_then(|other| cx.snapshot(other)));
+        let exemption = cx.unknown_grants(node).or(other.and_then(|other| cx.snapshot(other)));
         if cx.finds(other.is_some(), exemption)
             && let Some(other) = other
         {
@@ -65,7 +65,7 @@ impl Check<CheckContext<'_>> for ShardTokens {
         let Some((node, key, ShardChange::Gained { token })) = change(event, cx) else { return Ok(()) };
 
         let shard = key.2;
-        record_token(&mut self.latest, key, token, cx.snapshot(node), cx)
+        record_token(&mut self.latest, key, token, cx.unknown_grants(node), cx)
             .map_err(|reason| cx.violation(node, format!("{reason} for shard {shard}")))
     }
 }
@@ -139,7 +139,7 @@ impl Check<CheckContext<'_>> for TimeToFinish {
                     && cx.at < stops_by
                     && !cx.is_excused(
                         cx.snapshot(former)
-                            .or(cx.snapshot(node))
+                            .or(cx.unknown_grants(node))
                             .or(Exemption::DelayedOwner.when(was_delayed)),
                     )
                 {

@@ -11,6 +11,8 @@ use crate::network::Fate;
 pub(crate) struct Forgeries {
     /// Whether a spoofer has voted in place of a voter, which may itself vote for another candidate.
     pub(crate) has_vote: bool,
+    /// Whether a spoofer has sent a lock message, such as a grant that the leader does not know.
+    pub(crate) has_grant: bool,
     /// Whether a spoofer has responded in place of a register leader or replica.
     pub(crate) has_register_message: bool,
     /// Whether a spoofer has responded in place of a shard's owner.
@@ -23,6 +25,7 @@ impl Forgeries {
         let Ok(datagram) = describe(bytes) else { return };
         for kind in datagram.kinds() {
             self.has_vote |= kind == Kind::LeaseVote;
+            self.has_grant |= kind == Kind::Lock;
             self.has_register_message |= kind == Kind::RegisterBatch;
             self.has_request_result |= matches!(kind, Kind::ChannelFrame | Kind::Response);
         }
