@@ -24,6 +24,15 @@ use crate::link::{Link, Outbox};
 use crate::node::Node;
 use crate::wire::{Kind, describe};
 
+/// The number of events between two checks of a node's invariants. A check scans the whole node, which would
+/// take half of the time of an unoptimised test. The interval is prime, so that it follows no message pattern.
+/// The profile `long` has no debug assertions, and checks after every event.
+const CHECK_INTERVAL: u64 = if cfg!(debug_assertions) { 17 } else { 1 };
+
+/// The same for a node whose member maps have at least `LARGE_STORE_ENTRIES` entries.
+const LARGE_STORE_CHECK_INTERVAL: u64 = 500;
+const LARGE_STORE_ENTRIES: usize = 1_000;
+
 /// How the test network assigns each process its initial address.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Addressing {
@@ -92,6 +101,10 @@ pub(crate) struct Lan {
     /// The extended settings for nodes that start later.
     pub(crate) extended: ExtendedConfig,
     event_count: u64,
+}
+
+fn has_large_store(node: &Node) -> bool {
+    node.store().usage().entries >= LARGE_STORE_ENTRIES
 }
 
 pub(crate) fn addr(id: u64) -> SocketAddr {
@@ -235,11 +248,16 @@ impl Lan {
     pub(crate) fn event(&mut self, id: u64, event: Event<'_>) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let is_tick = matches!(event, Event::Tick);
+        let is_command = matches!(event, Event::Command(_));
         let actions = node.handle(event, self.now);
         self.event_count += 1;
 
-        // The invariant check scans the node's whole state, so it runs less often for a large store.
-        if node.store().usage().entries < 1_000 || self.event_count.is_multiple_of(500) {
+        let is_check_due = if has_large_store(node) {
+            self.event_count.is_multiple_of(LARGE_STORE_CHECK_INTERVAL)
+        } else {
+            is_command || self.event_count.is_multiple_of(CHECK_INTERVAL)
+        };
+        if is_check_due {
             node.check();
         }
 
@@ -365,6 +383,7 @@ impl Lan {
     /// Advances the time by `millis`. Simultaneous events run in this order: ballot writes, datagrams, ticks.
     pub(crate) fn run(&mut self, millis: u64) {
         let end = self.now + Duration::from_millis(millis);
+        let events_before = self.event_count;
         loop {
             let wake = self.nodes.iter().filter_map(|(id, node)| Some((node.next_wake()?, *id))).min();
             let arrival = self.in_flight.first_key_value().map(|(at, _)| at.0);
@@ -398,6 +417,13 @@ impl Lan {
         }
 
         self.now = end;
+
+        // Tests that poll a condition make many short runs, which the sample already covers.
+        if self.event_count - events_before >= CHECK_INTERVAL {
+            for node in self.nodes.values().filter(|node| !has_large_store(node)) {
+                node.check();
+            }
+        }
     }
 
     /// Returns the keys of the running processes with this id.

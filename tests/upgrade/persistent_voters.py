@@ -44,21 +44,13 @@ def await_jobs(step: str, agents: list[Agent]) -> None:
     until(step, lambda: len(read_tokens(agents[0])) > before + 20)
 
 
-def start(agent: Agent, binary: Path, new: Path) -> None:
-    """Starts an agent, with the switch if its release has it."""
-    if binary == new:
-        ENV["BRUIT_PERSISTENT_VOTERS"] = "true"
-    agent.start(binary)
-    ENV.pop("BRUIT_PERSISTENT_VOTERS", None)
-
-
-def stop_and_start_all(agents: list[Agent], new: Path) -> None:
+def stop_and_start_all(agents: list[Agent]) -> None:
     for agent in agents:
         agent.process.terminate()
     for agent in agents:
         agent.stop()
     for agent in agents:
-        start(agent, agent.binary, new)
+        agent.start(agent.binary)
 
 
 def main() -> None:
@@ -66,6 +58,7 @@ def main() -> None:
         sys.exit(__doc__)
     old, new = (Path(os.path.abspath(argument)) for argument in sys.argv[1:])
 
+    ENV["BRUIT_PERSISTENT_VOTERS"] = "true"
     has_ended = threading.Event()
     with cluster(old) as agents:
         for agent in agents:
@@ -75,10 +68,10 @@ def main() -> None:
         for binary in [new, old]:
             for agent in agents:
                 agent.stop()
-                start(agent, binary, new)
+                agent.start(binary)
                 await_jobs(f"{agent.name} restarts", agents)
 
-                stop_and_start_all(agents, new)
+                stop_and_start_all(agents)
                 count = sum(agent.binary == new for agent in agents)
                 await_jobs(f"all stop and start, {count} of them new", agents)
 

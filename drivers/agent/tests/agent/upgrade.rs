@@ -1,5 +1,5 @@
 //! State directories of earlier releases. Each fixture has the directory of the voter `a` after a crash, with
-//! the output of that release's `bruit kv export`. The fixture of 0.1.4 has all three voters, and the JSON
+//! the output of that release's `bruit kv export`. From 0.1.4 on, a fixture has all three voters, and the JSON
 //! output of further commands on `c`.
 
 use std::fs;
@@ -151,16 +151,30 @@ fn the_siblings_of_a_missing_register_file_are_kept_listed_and_exported() {
     assert_eq!(archived(&["--registers", "replaced-1"]), exported_registers());
 }
 
-/// Starts these voters on their state directories of 0.1.4, with a new encryption key.
-fn start_voters_of_0_1_4<const N: usize>(dir: &Path, names: [&str; N]) -> [Agent; N] {
+/// A release whose fixture has all three voters.
+struct Release {
+    commit: &'static str,
+    /// The further options with which its agents ran.
+    options: &'static [&'static str],
+    /// The fence of the lock `job`.
+    fence: u64,
+}
+
+const V0_1_4: Release = Release { commit: "79abdd6", options: &[], fence: 1_798_611_383_323_983_873 };
+const V0_1_5: Release =
+    Release { commit: "6a0ba5b", options: &["--persistent-voters"], fence: 1_798_730_883_272_802_305 };
+
+/// Starts these voters on their state directories of a release, with a new encryption key.
+fn start_voters<const N: usize>(release: &Release, dir: &Path, names: [&str; N]) -> [Agent; N] {
     let keyring = dir.join("keyring");
     assert!(bruit().args(["keygen", "--add"]).arg(&keyring).output().expect("it runs").status.success());
     let args = ["--cluster", "fixture", "--voters", "a,b,c", "--keyring", keyring.to_str().expect("UTF-8")];
+    let args = [&args, release.options].concat();
     let settings = format!("{SHORT_LEASE}[registers]\ntrust_disk = true\n");
 
     let mut seed: Option<String> = None;
     names.map(|name| {
-        copy_state_to(&dir.join(name), "79abdd6", &format!("state-{name}"));
+        copy_state_to(&dir.join(name), release.commit, &format!("state-{name}"));
         // The stored addresses have fixed ports, which another process on this host may use.
         fs::remove_file(dir.join(name).join("members.slot")).expect("removed");
 
@@ -170,23 +184,32 @@ fn start_voters_of_0_1_4<const N: usize>(dir: &Path, names: [&str; N]) -> [Agent
     })
 }
 
-fn output_of_0_1_4(file: &str) -> Vec<u8> {
-    fs::read(fixture("79abdd6").join(file)).expect("read")
+fn output_of(release: &Release, file: &str) -> Vec<u8> {
+    fs::read(fixture(release.commit).join(file)).expect("read")
 }
 
 #[test]
 fn any_two_voters_of_0_1_4_restore_the_registers_the_fences_and_the_kv_store() {
+    assert_any_two_voters_restore(&V0_1_4);
+}
+
+#[test]
+fn any_two_voters_of_0_1_5_restore_the_registers_the_fences_and_the_kv_store() {
+    assert_any_two_voters_restore(&V0_1_5);
+}
+
+fn assert_any_two_voters_restore(release: &Release) {
     for names in [["a", "b"], ["b", "c"], ["c", "a"]] {
         let dir = tempfile::tempdir().expect("a directory");
-        let [_first, agent] = &start_voters_of_0_1_4(dir.path(), names);
+        let [_first, agent] = &start_voters(release, dir.path(), names);
 
         let registers = output_once_serving(agent, &["register", "export"]);
-        assert_eq!(registers, output_of_0_1_4("register-export.jsonl"), "{names:?}");
-        assert_eq!(output_once_serving(agent, &["kv", "export"]), output_of_0_1_4("kv-export.jsonl"));
+        assert_eq!(registers, output_of(release, "register-export.jsonl"), "{names:?}");
+        assert_eq!(output_once_serving(agent, &["kv", "export"]), output_of(release, "kv-export.jsonl"));
         for store in ["register", "kv"] {
             assert!(!agent.cli(&[store, "get", "gone"]).status.success(), "{store} on {names:?}");
         }
-        assert_job_is_fenced_at(agent, 1_798_611_383_323_983_873);
+        assert_job_is_fenced_at(agent, release.fence);
     }
 }
 
@@ -207,8 +230,17 @@ fn has_fields_of(current: &Value, released: &Value) -> bool {
 
 #[test]
 fn json_output_has_every_field_of_0_1_4() {
+    assert_json_output_has_every_field(&V0_1_4);
+}
+
+#[test]
+fn json_output_has_every_field_of_0_1_5() {
+    assert_json_output_has_every_field(&V0_1_5);
+}
+
+fn assert_json_output_has_every_field(release: &Release) {
     let dir = tempfile::tempdir().expect("a directory");
-    let [_a, _b, c] = &start_voters_of_0_1_4(dir.path(), ["a", "b", "c"]);
+    let [_a, _b, c] = &start_voters(release, dir.path(), ["a", "b", "c"]);
 
     for (file, command) in [
         ("register-get", "register get cursor"),
@@ -222,7 +254,7 @@ fn json_output_has_every_field_of_0_1_4() {
         ("roster-show", "roster show"),
         ("status", "status"),
     ] {
-        let released = serde_json::from_slice(&output_of_0_1_4(&format!("{file}.json"))).expect("JSON");
+        let released = serde_json::from_slice(&output_of(release, &format!("{file}.json"))).expect("JSON");
         let args: Vec<_> = command.split(' ').chain(["--json"]).collect();
         wait_until(&format!("`bruit {command}` has the fields of {released}"), || {
             let current = serde_json::from_slice(&c.cli(&args).stdout).ok()?;
@@ -233,8 +265,18 @@ fn json_output_has_every_field_of_0_1_4() {
 
 #[test]
 fn a_sole_voter_of_0_1_4_keeps_its_data() {
-    let dir = copy_state("79abdd6", "state-sole", "s");
-    let voter = Agent::start_with(dir.path(), "s", &[], &["--cluster", "sole", "--voters", "s"], SHORT_LEASE);
+    assert_sole_voter_keeps_its_data(&V0_1_4);
+}
+
+#[test]
+fn a_sole_voter_of_0_1_5_keeps_its_data() {
+    assert_sole_voter_keeps_its_data(&V0_1_5);
+}
+
+fn assert_sole_voter_keeps_its_data(release: &Release) {
+    let dir = copy_state(release.commit, "state-sole", "s");
+    let args = [&["--cluster", "sole", "--voters", "s"], release.options].concat();
+    let voter = Agent::start_with(dir.path(), "s", &[], &args, SHORT_LEASE);
 
     for store in ["register", "kv"] {
         assert_eq!(output_once_serving(&voter, &[store, "get", "only"]).trim_ascii(), b"here", "{store}");

@@ -23,19 +23,21 @@ mod transport;
 mod voters;
 
 /// Defines one test for each scenario and each combination of drivers. A scenario is a function whose
-/// argument gives the drivers of its three nodes.
+/// argument gives the drivers of its three nodes. The first two combinations cover both drivers, so the others
+/// are left to the deep run.
 macro_rules! conformance {
     ($($module:ident::$scenario:ident,)*) => {
-        conformance!(@cluster udp [Udp, Udp, Udp] $($module::$scenario,)*);
-        conformance!(@cluster tokio_one_thread [TokioOne, TokioOne, TokioOne] $($module::$scenario,)*);
-        conformance!(@cluster tokio_many_threads [TokioMany, TokioMany, TokioMany] $($module::$scenario,)*);
-        conformance!(@cluster mixed [Udp, TokioMany, TokioOne] $($module::$scenario,)*);
-        conformance!(@cluster mixed_dedicated [TokioDedicated, Udp, TokioMany] $($module::$scenario,)*);
+        conformance!(@cluster udp false [Udp, Udp, Udp] $($module::$scenario,)*);
+        conformance!(@cluster mixed_dedicated false [TokioDedicated, Udp, TokioMany] $($module::$scenario,)*);
+        conformance!(@cluster tokio_one_thread true [TokioOne, TokioOne, TokioOne] $($module::$scenario,)*);
+        conformance!(@cluster tokio_many_threads true [TokioMany, TokioMany, TokioMany] $($module::$scenario,)*);
+        conformance!(@cluster mixed true [Udp, TokioMany, TokioOne] $($module::$scenario,)*);
     };
-    (@cluster $name:ident [$a:ident, $b:ident, $c:ident] $($module:ident::$scenario:ident,)*) => {
+    (@cluster $name:ident $is_long:tt [$a:ident, $b:ident, $c:ident] $($module:ident::$scenario:ident,)*) => {
         mod $name {
             use crate::support::DriverKind;
             $(#[test]
+            #[cfg_attr($is_long, ignore = "long")]
             fn $scenario() {
                 crate::$module::$scenario([DriverKind::$a, DriverKind::$b, DriverKind::$c]);
             })*
