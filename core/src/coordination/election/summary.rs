@@ -292,6 +292,20 @@ mod tests {
 
     // Rule E24.
     #[test]
+    fn voter_stores_the_summary_of_a_renewal_that_it_refuses() {
+        let mut store = SummaryStore::new(7);
+        let summary = LockSummary::default().encode();
+
+        for ticket in 1..=2 {
+            let renewal = VoteRequest { step: Step::Propose, ticket, round: 1, ended: 0, term: None };
+            let trailer = LeaseTrailer { cookie: store.cookie, summary: &summary };
+            store.on_request(Owner { id: NodeId(1), boot: 1 }, renewal, false, trailer, Time::ZERO);
+        }
+        assert_eq!(store.summary(), summary);
+    }
+
+    // Rule E24.
+    #[test]
     fn lock_summary_is_not_transferred_by_a_slow_election_or_renewal() {
         for (elapsed, is_within_half_lease) in [(1, true), (2, false)] {
             let summary = LockSummary::default().encode();

@@ -11,9 +11,11 @@ use crate::api::command::Command;
 use crate::api::event::Event;
 use crate::base::id::{NodeId, Slot};
 use crate::config::{Config, ElectionMode};
+use crate::context::Ctx;
 use crate::error::Rejected;
-use crate::lan::{Lan, boot};
+use crate::lan::{Lan, boot, with_ctx};
 use crate::quorum::{Roster, RosterChange, Seat};
+use crate::wire::Kind;
 
 fn config(mode: ElectionMode) -> Config {
     let mut config = Config::lan("test");
@@ -318,4 +320,43 @@ fn bully_without_a_quorum_withdraws_its_candidacy() {
     lan.run(40_000);
     assert_eq!(lan.member_state(4, 5), Some(crate::MemberState::Alive));
     assert_eq!(higher_candidates(&lan), 0);
+}
+
+#[test]
+fn minority_repeats_its_pre_votes_slowly_and_directly() {
+    let config = config(ElectionMode::Lease);
+    let mut lan = lease_cluster(7, &config);
+    lan.nodes.retain(|id, _| *id <= 3);
+    lan.run(30_000);
+
+    lan.kinds.clear();
+    let leases = 4;
+    lan.run(leases * config.election.lease.as_secs() * 1_000);
+
+    // Each of three voters asks two others, at most three times in a lease.
+    let requests = lan.kinds[&Kind::LeaseAsk];
+    assert!(requests <= 3 * 2 * 3 * leases, "{requests} requests");
+    assert_eq!(lan.kinds.get(&Kind::Forward), None);
+}
+
+/// A later step of the same event may reveal a member with a higher rank.
+#[test]
+fn bully_takes_the_lead_only_at_the_end_of_an_event() {
+    let config = config(ElectionMode::Bully);
+    let mut lan = Lan::with(2, &config);
+    let mut before = lan.nodes[&2].clone();
+    while lan.leaders().is_empty() {
+        before = lan.nodes[&2].clone();
+        lan.run(50);
+        assert!(lan.now.as_millis() < 5_000, "member 2 leads in time");
+    }
+
+    let mut election = before.subsystems().upper.get().election.clone();
+    with_ctx(lan.now, |cx| {
+        let mut cx =
+            Ctx { config: &config, out: cx.out, stats: cx.stats, link: cx.link, signals: cx.signals, ..*cx };
+        election.on_tick(before.subsystems().membership.peers(), &mut cx);
+    });
+    assert_eq!(election.leads(&config, lan.now), None);
+    assert!(election.has_bully_wait_expired);
 }

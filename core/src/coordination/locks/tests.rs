@@ -624,3 +624,22 @@ fn member_that_receives_no_responses_does_not_block_lock() {
     lan.run(22_000);
     assert_eq!(lan.holder("x").map(|(id, _)| id), Some(4));
 }
+
+// Rule B24.
+#[test]
+fn lock_request_is_not_forwarded_within_two_probed_timeouts() {
+    let mut lan = cluster();
+    for millis in [100, 200, 400] {
+        lan.delay = Duration::from_millis(millis);
+        lan.run(15_000);
+    }
+    lan.delay = Duration::from_millis(1);
+    lan.run(1_000);
+
+    lan.kinds.clear();
+    lan.dropped_kinds = std::vec![Kind::Lock];
+    lan.lock(4, "x");
+    lan.run(1_500);
+    assert!(lan.kinds[&Kind::Lock] > 1, "the request is repeated");
+    assert_eq!(lan.kinds.get(&Kind::Forward), None);
+}

@@ -12,6 +12,7 @@ mod model;
 mod prior_use;
 mod random;
 mod requests;
+mod retries;
 mod voters;
 
 use std::string::String;

@@ -392,3 +392,26 @@ fn idle_member_renews_lock_and_shards_in_one_datagram() {
     assert!(lan.nodes[&4].locks().token("x", lan.now).is_some());
     assert!(with_shards <= lock_alone, "{with_shards} with shards, {lock_alone} without");
 }
+
+#[test]
+fn shard_set_starts_although_a_member_map_stays_missing() {
+    let mut config = Config::lan("test");
+    config.election.mode = ElectionMode::Lease;
+    config.election.lease = Duration::from_secs(1);
+    config.election.patience = Duration::from_millis(100);
+    config.membership.probe_timeout = Duration::from_millis(100);
+    let mut lan = Lan::with(2, &config);
+    lan.command(1, Command::NameVoters(Voters::with_ids([(NodeId(1), std::string::String::from("node-1"))])));
+    lan.run(10_000);
+
+    let is_missing_maps = |lan: &Lan| lan.nodes[&2].subsystems().upper.get().store.is_missing_maps();
+    lan.dropped_kinds = vec![Kind::Publish];
+    lan.command(1, Command::Write(vec![Write::put("key", "value")]));
+    lan.run(10_000);
+    assert!(is_missing_maps(&lan));
+
+    lan.command(2, Command::OpenShards(set()));
+    lan.run(5 * config.election.lease.as_secs() * 1_000);
+    assert!(is_missing_maps(&lan));
+    assert!(!matches!(lan.state(2), None | Some(ShardsState::Starting | ShardsState::NoLeader)));
+}

@@ -19,6 +19,8 @@ mod poll;
 mod rounds;
 mod selection;
 pub(super) mod serve;
+#[cfg(test)]
+mod tests;
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;

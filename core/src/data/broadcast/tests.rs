@@ -3,6 +3,7 @@
 mod evictions;
 mod polls;
 mod rounds;
+mod snapshots;
 
 use core::time::Duration;
 use std::collections::BTreeMap;

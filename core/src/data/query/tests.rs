@@ -361,3 +361,16 @@ fn incoming_queries_above_the_limits_are_counted_as_refused() {
     assert!((1..origins).all(|origin| ignored(origin, QUERIES_MAX) == 0));
     assert_eq!(ignored(origins, 1), 1, "the limit for all members");
 }
+
+#[test]
+fn jitter_causes_no_retransmission_of_a_response() {
+    let mut lan = lan(2);
+    lan.delay = Duration::from_millis(40);
+    lan.run(10_000);
+    let timeout = lan.nodes[&2].subsystems().membership.peers().timeout().expect("probes have succeeded");
+
+    lan.delay = timeout * 3 / 4;
+    start_query(&mut lan, 1, Query::new("load", ""));
+    respond(&mut lan, 1_000);
+    assert_eq!(lan.kinds[&Kind::Response], 2, "one response and its acknowledgement");
+}

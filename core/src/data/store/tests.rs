@@ -590,3 +590,16 @@ fn write_crosses_healed_partition_within_three_seconds() {
     lan.run(3_000);
     assert!(lan.has_converged());
 }
+
+// Rule D4.
+#[test]
+fn incomplete_update_does_not_keep_the_map_of_a_previous_process() {
+    let mut lan = lan(3);
+    lan.put(2, "k", "a");
+    lan.run(1_000);
+    forge_second_write(&mut lan, 2, 9);
+
+    lan.start(boot(2, 9), &config());
+    lan.run(40_000);
+    assert_eq!(lan.text(1, 2, "k"), None);
+}

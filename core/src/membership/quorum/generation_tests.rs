@@ -460,3 +460,38 @@ fn leaving_voter_warns_only_if_the_cluster_loses_its_quorum() {
     lan.notices.retain(|(_, notice)| matches!(notice, Notice::LeaveEndsQuorum { .. }));
     assert_eq!(lan.notices, [(2, Notice::LeaveEndsQuorum { tally: Tally { up: 1, voters: 3 } })]);
 }
+
+// Rule E17.
+#[test]
+fn forcing_an_unchanged_roster_verifies_it() {
+    let mut lan = Lan::with(0, &config());
+    lan.restart(1, 9, cluster(2, &voters([1, 2]), 0).disk(1));
+    lan.run(20_000);
+    assert!(lan.nodes[&1].quorum().sleeps());
+
+    lan.command(1, Command::ChangeRoster(RosterChange::Force(voters([1, 2]))));
+    assert!(!lan.nodes[&1].quorum().sleeps());
+}
+
+// Rule E17.
+#[test]
+fn roster_without_a_generation_is_verified_only_when_all_records_are_known() {
+    let mut lan = Lan::with(0, &config());
+    for id in 1..=3 {
+        let node = Node::new(boot(id, 1), config(), lan.now).expect("a valid configuration");
+        lan.nodes.insert(id, node.without_lives());
+        lan.command(id, Command::Join { seeds: std::vec![addr(1)] });
+    }
+    lan.run(4_000);
+    lan.command(1, Command::ChangeRoster(RosterChange::Replace(voters([1, 2, 3]))));
+    lan.run(2_000);
+
+    // Member 3 is upgraded first.
+    lan.restart(3, 9, lan.disk(3));
+    for _ in 0..10_000 {
+        let node = &lan.nodes[&3];
+        assert!(node.quorum().sleeps() || node.subsystems().membership.peers().has_converged());
+        lan.run(1);
+    }
+    assert!(!lan.nodes[&3].quorum().sleeps());
+}

@@ -13,6 +13,8 @@ mod fetch;
 mod local;
 mod replicas;
 mod roll_call;
+#[cfg(test)]
+mod tests;
 mod verify;
 mod vote_removal;
 

@@ -42,6 +42,19 @@ impl Lan {
         Self::grown(|lan| lan.extended.election.confirm_roster = true)
     }
 
+    /// Returns only the wiped voter 2. Its roster is unconfirmed, and came from voter 1, which has crashed.
+    fn unconfirmed_survivor() -> Self {
+        let mut lan = Self::grown_with_confirmation();
+        lan.nodes.remove(&3);
+        lan.stored.retain(|(id, ..)| *id != 2);
+        lan.restart_durably(&[2]);
+        assert_eq!(lan.readiness_of(2), Readiness::Unconfirmed);
+
+        lan.nodes.remove(&1);
+        lan.run(60_000);
+        lan
+    }
+
     fn restart_durably(&mut self, ids: &[u64]) {
         for id in ids {
             self.start_with_seeds(*id, self.boot_from_disk(*id), &durable(), &[1, 2, 3, 4]);
@@ -242,4 +255,42 @@ fn member_that_may_lead_takes_a_new_boot_at_a_rejoin_without_a_roster() {
     lan.command(2, Command::Join { seeds: std::vec![crate::lan::addr(1)] });
     lan.run(4_000);
     assert_ne!(lan.nodes[&2].boot(), boot);
+}
+
+// Rule E33.
+#[test]
+fn wiped_voter_is_confirmed_through_a_helper() {
+    let mut lan = Lan::grown_with_confirmation();
+    lan.set_broken_links([(1, 2)]);
+    lan.stored.retain(|(id, ..)| *id != 2);
+
+    // As in a large cluster, the regular probe of voter 1 comes late.
+    let mut config = durable();
+    config.membership.ring_probes = 15;
+    lan.start_with_seeds(2, lan.boot_from_disk(2), &config, &[3]);
+    lan.run(8_000);
+
+    assert!(lan.nodes[&2].quorum().votes(NodeId(2)));
+    assert!(lan.nodes[&2].subsystems.upper.get().quorum.rosters.local.is_confirmed);
+}
+
+// Rule E33.
+#[test]
+fn unconfirmed_roster_without_a_holder_yields_to_an_earlier_version() {
+    let mut lan = Lan::unconfirmed_survivor();
+    lan.restart_durably(&[4]);
+
+    assert_eq!(lan.nodes[&2].quorum().version(), lan.nodes[&4].quorum().version());
+}
+
+// Rule E33.
+#[test]
+fn unconfirmed_roster_without_a_holder_yields_to_another_origin() {
+    let mut lan = Lan::unconfirmed_survivor();
+    lan.stored.retain(|(id, ..)| *id != 4);
+    lan.restart_durably(&[4]);
+
+    lan.command(4, forced([4]));
+    lan.run(5_000);
+    assert!(lan.nodes[&2].quorum().votes(NodeId(4)));
 }

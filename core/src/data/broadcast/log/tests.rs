@@ -399,3 +399,43 @@ fn oldest_former_member_is_forgotten_when_too_many_are_tracked() {
     assert!(!harness.log.has(id_of(10)), "the message may be delivered again");
     assert!(harness.log.has(id_of(11)));
 }
+
+// Rule C4.
+#[test]
+fn fast_clock_of_a_peer_does_not_hide_a_loss() {
+    // The message may have been sent long after the join, if the peer's clock is a few percent fast.
+    let mut harness = Harness::new(Order::Arrival);
+    harness.learn(1, 1, 1_000);
+
+    harness.give_up(1, (1, 1));
+    assert_eq!(harness.events(), ["lost 1:1-1"]);
+}
+
+// Rule C3.
+#[test]
+fn epoch_that_only_the_local_disk_knows_does_not_change_the_fingerprint() {
+    let mut restored = Harness::new(Order::Arrival);
+    restored.insert(2, 1);
+    restored.insert(3, 1);
+    restored.with(|log, cx| log.on_absent(OTHER, cx));
+    restored.log.on_present(OTHER, |epoch| epoch <= 2);
+
+    let mut peer = Harness::new(Order::Arrival);
+    peer.insert(1, 1);
+    peer.insert(2, 1);
+
+    restored.learn(1, 1, 0);
+    assert_eq!(restored.log.fingerprint(OTHER), peer.log.fingerprint(OTHER));
+}
+
+#[test]
+fn response_covers_the_requested_gap_behind_many_others() {
+    let mut harness = Harness::new(Order::Arrival);
+    for seq in (1..100).step_by(2) {
+        harness.insert(1, seq);
+    }
+
+    let known = harness.log.get(OTHER, 1).expect("the epoch is open");
+    let state = harness.log.response_state(OTHER, known, Duration::ZERO, 98, harness.now);
+    assert_eq!(state.gaps.as_slice(), [(98, 98)]);
+}

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::support::{forged_datagram, table};
+use super::support::{converged, forged_datagram, table};
 use crate::api::action::Notice;
 use crate::api::command::{Answer as CommandResult, Command};
 use crate::api::event::Event;
@@ -329,4 +329,46 @@ fn broadcast_sequence_restarts_at_1_in_new_epoch() {
     let is_delivery =
         |(id, notice): &&(u64, Notice<'_>)| *id == 3 && matches!(notice, Notice::Delivered { .. });
     assert_eq!(lan.notices.iter().filter(is_delivery).count(), 4);
+}
+
+/// Returns a suspicion that names node 1's process.
+fn suspicion_of_first(lan: &Lan) -> Message<'static> {
+    let entry = table(lan, 1).get(NodeId(1)).expect("a node lists itself");
+    wire::Accused { state: MemberState::Suspect, ..accusation_of(entry) }.into()
+}
+
+#[test]
+fn accusation_before_the_first_contact_raises_the_epoch() {
+    let mut lan = converged(1);
+    let before = lan.nodes[&1].incarnation();
+
+    let bytes = forged_datagram(2, Incarnation::first(1), 7, 1, &[suspicion_of_first(&lan)]);
+    lan.event(1, Event::Datagram { from: addr(2), bytes: &bytes });
+    assert!(lan.nodes[&1].incarnation().epoch > before.epoch);
+}
+
+// Rule A4: two restarted members may each know the other at a higher epoch.
+#[test]
+fn accusation_from_an_outdated_epoch_is_refuted() {
+    let mut lan = converged(2);
+    let before = lan.nodes[&1].incarnation();
+    let outdated = Incarnation::first(lan.nodes[&2].incarnation().epoch - 1);
+
+    let bytes = forged_datagram(2, outdated, 7, 1, &[suspicion_of_first(&lan)]);
+    lan.event(1, Event::Datagram { from: addr(2), bytes: &bytes });
+    assert!(lan.nodes[&1].incarnation() > before);
+}
+
+// Rule F5.
+#[test]
+fn unsolicited_claim_does_not_advance_the_wait_for_the_id() {
+    let mut lan = Lan::new(0);
+    lan.start(boot(2, 1), &Config::lan("test"));
+    lan.now = lan.nodes[&2].next_wake().expect("the node waits for its seed");
+    let sent = lan.sent;
+
+    let claim = Claim { id: NodeId(2), nonce: 77, rank: Rank { seniority: 1, draws: 0, boot: 7 } };
+    let bytes = forged_datagram(1, Incarnation::first(1), 8, 2, &[claim.into()]);
+    lan.event(2, Event::Datagram { from: addr(1), bytes: &bytes });
+    assert_eq!((lan.nodes[&2].phase(), lan.sent), (Phase::Waiting, sent));
 }

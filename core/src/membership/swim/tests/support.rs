@@ -17,6 +17,31 @@ pub(super) fn table(lan: &Lan, id: u64) -> &Table {
     &lan.nodes[&id].subsystems().membership.members.table
 }
 
+pub(super) fn membership_mut(lan: &mut Lan, id: u64) -> &mut Membership {
+    &mut lan.nodes.get_mut(&id).expect("the node is running").subsystems.membership
+}
+
+/// Returns `members` nodes that know each other.
+pub(super) fn converged(members: u64) -> Lan {
+    let mut lan = Lan::new(members);
+    lan.run(5_000);
+    lan
+}
+
+/// Delivers a message of the running member `sender` to node 1, with the source address `from`.
+pub(super) fn deliver(lan: &mut Lan, sender: u64, from: SocketAddr, message: Message<'_>) {
+    let bytes = datagram(lan, sender, 1, &[message]);
+    lan.event(1, Event::Datagram { from, bytes: &bytes });
+}
+
+/// Returns the messages that node 1 has sent to an address without a process.
+pub(super) fn undelivered(lan: &Lan, at: SocketAddr) -> impl Iterator<Item = Message<'_>> {
+    let datagrams = lan.undeliverable.iter().filter(move |(sender, to, _)| (*sender, *to) == (1, at));
+    datagrams.flat_map(|(.., bytes)| {
+        wire::open(bytes, wire::cluster_tag("test")).expect("nodes send valid datagrams").messages.flatten()
+    })
+}
+
 /// Builds a datagram from the running member `sender` to `receiver`.
 pub(super) fn datagram(lan: &Lan, sender: u64, receiver: u64, messages: &[Message<'_>]) -> Vec<u8> {
     let node = &lan.nodes[&sender];

@@ -3,13 +3,14 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::support::{datagram, table, verdict};
+use super::support::{converged, datagram, table, verdict};
 use crate::api::action::{Action, MemberChange, Notice};
 use crate::api::command::{Admission, Command};
 use crate::api::event::Event;
 use crate::base::id::Incarnation;
 use crate::config::Hearsay;
 use crate::lan::{Lan, addr, with_ctx};
+use crate::quorum::{Roster, RosterChange, Seat};
 use crate::swim::*;
 use crate::wire::{self, Kind, Verdict};
 
@@ -639,4 +640,19 @@ fn helper_relays_acks_that_take_longer_than_a_probe_interval() {
     lan.kinds.clear();
     lan.run(60_000);
     assert!(lan.kinds.contains_key(&Kind::RelayedAck));
+}
+
+// Rule B14.
+#[test]
+fn flap_damping_spares_a_voter_that_the_quorum_needs() {
+    for (voter, is_damped) in [(2, true), (3, false)] {
+        let mut lan = converged(4);
+        let nodes = [(NodeId(voter), Seat::voter(format!("node-{voter}")))].into();
+        lan.command(1, Command::ChangeRoster(RosterChange::Replace(Roster { nodes, ..Roster::default() })));
+
+        for _ in 0..3 {
+            flap(&mut lan, 5_000);
+        }
+        assert_eq!(lan.nodes[&1].probation(NodeId(3)).is_some(), is_damped, "voter {voter}");
+    }
 }

@@ -3,14 +3,16 @@
 use core::time::Duration;
 use std::vec;
 
-use super::support::table;
+use super::support::{converged, deliver, record, table, verdict};
 use super::suspicion::flap;
 use crate::api::action::{Action, MemberChange, Notice};
 use crate::api::command::{Admission, Command};
 use crate::api::event::Event;
+use crate::base::id::{Incarnation, Rank};
 use crate::config::AdmissionPolicy;
 use crate::lan::{Lan, addr, boot};
 use crate::swim::*;
+use crate::wire::{Content, ForwardTask, Item, Part, Publish, SegmentWriter, StoreWrite, encode_item};
 
 fn comparisons(lan: &Lan) -> u64 {
     lan.nodes.values().map(|node| node.stats().reconciliations).sum()
@@ -386,4 +388,29 @@ fn purging_member_cancels_flap_damping_timer() {
         probation_end.is_none() && notices.is_empty(),
         "{probation_end:?}; the application has not answered: {notices:?}"
     );
+}
+
+#[test]
+fn watcher_sees_the_map_of_a_member_whose_record_arrives_after_its_failure() {
+    let mut lan = converged(2);
+    deliver(&mut lan, 2, addr(2), verdict(9, MemberState::Down).into());
+
+    let mut segment = SegmentWriter::new(0);
+    segment.push(&Part { version: 1, stamp: 1, key: "key", value: Some(b"value"), life: None });
+    let item = encode_item("", &segment.finish(0, 1, 1));
+    let content = Content::Whole(Item::read(&item).expect("the item was just encoded"));
+    let id = StoreWrite::new(NodeId(9), 1, 7).into();
+    deliver(
+        &mut lan,
+        2,
+        addr(2),
+        Publish { id, hops: 1, errand: ForwardTask::Keep { age: 0 }, content }.into(),
+    );
+    assert!(lan.nodes[&1].store().get(NodeId(9), "key").is_none());
+    let cursor = lan.nodes[&1].store().cursor();
+
+    let record = record(9, Incarnation::first(1), Rank { seniority: 1, draws: 0, boot: 7 }, addr(9));
+    deliver(&mut lan, 2, addr(2), Alive(Record::trusted(&record)).into());
+    assert!(lan.nodes[&1].store().get(NodeId(9), "key").is_some());
+    assert_eq!(lan.nodes[&1].store().changes("", cursor).map(|changes| changes.len()), Ok(1));
 }

@@ -8,9 +8,9 @@ use std::vec::Vec;
 use crate::api::action::{Action, MemberChange, Notice};
 use crate::api::command::{Broadcast, Command};
 use crate::api::event::Event;
-use crate::base::id::NodeId;
+use crate::base::id::{NodeId, Rank};
 use crate::lan::{Lan, addr, boot};
-use crate::wire::{DecodeError, KeyIds, Kind, describe};
+use crate::wire::{self, Ask, DecodeError, Header, KeyIds, Kind, Message, describe};
 use crate::{Config, Key, KeyChange, KeyId, Keyring, Node, Time};
 
 fn key(byte: u8) -> Key {
@@ -380,4 +380,29 @@ fn recently_started_member_does_not_retire_replaced_key() {
     assert_eq!(files.common_keys(), Some(vec![1, 2]));
     files.run(60);
     assert_eq!(files.common_keys(), Some(vec![2]));
+}
+
+// Rule A2b.
+#[test]
+fn challenge_is_relayed_between_duplicates_with_different_keys() {
+    let mut lan = encrypted_cluster(2, &[1]);
+    lan.command(1, Command::SetKeyring(keyring(&[1, 0])));
+
+    // The duplicate of member 2 has no key, and member 2 accepts no plaintext.
+    let rank = Rank { seniority: 1, draws: 0, boot: 7 };
+    let header = Header {
+        cluster: wire::cluster_tag("test"),
+        sender: NodeId(2),
+        incarnation: lan.nodes[&2].incarnation(),
+        boot: rank.boot,
+        receiver: NodeId(1),
+        sequence: 1,
+    };
+    let mut body = Vec::new();
+    Message::from(Ask { id: NodeId(2), nonce: 77, rank }).encode(&mut body);
+    lan.event(1, Event::Datagram { from: addr(9), bytes: &wire::compose(&header, &body) });
+    lan.run(10);
+
+    let is_claim = |bytes| describe(bytes).expect("a valid encoding").kinds().any(|kind| kind == Kind::Claim);
+    assert!(lan.undeliverable.iter().any(|(_, to, bytes)| *to == addr(9) && is_claim(bytes)));
 }

@@ -1,0 +1,168 @@
+//! Retries take another route: requests through other members (rules B24 and B27), and handovers to another
+//! voter (rule I13).
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+use std::vec::Vec;
+
+use crate::api::life::Life;
+use crate::base::rng::{Rng, Stream};
+use crate::registers::client::Client;
+use crate::registers::env::{Directory, Env, Limits, Output};
+use crate::registers::handover::FailedTransfers;
+use crate::registers::message::{Ack, Ballot, Blob, Message, Process, Reply, Stamp, Status, Transfer};
+use crate::registers::prior_use::PriorUse;
+use crate::registers::rounds::Rounds;
+use crate::registers::transfer::Download;
+use crate::registers::{RegisterRequest, RegisterState};
+use crate::swim::Attempt;
+use crate::{ExtendedConfig, NodeId, Time};
+
+const LEADER: NodeId = NodeId(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+
+struct AllLive;
+
+impl Directory for AllLive {
+    fn live_boot(&self, _: NodeId) -> Option<u64> {
+        Some(1)
+    }
+
+    fn has_old_release(&self, _: NodeId) -> bool {
+        false
+    }
+
+    fn unloaded_round_trip(&self, _: NodeId) -> Option<Duration> {
+        None
+    }
+
+    fn table_holders(&self) -> Vec<NodeId> {
+        Vec::new()
+    }
+
+    fn candidate_priority(&self, _: NodeId) -> Option<u32> {
+        Some(0)
+    }
+
+    fn gives_up_vote(&self, _: NodeId) -> bool {
+        false
+    }
+
+    fn last_token(&self, lease: u64) -> u64 {
+        lease
+    }
+
+    fn held_locks(&self) -> BTreeSet<u64> {
+        BTreeSet::new()
+    }
+}
+
+/// Runs one step of member 1 at a time in seconds.
+fn with_env(secs: u64, call: impl FnOnce(&mut Env<'_>)) -> Output {
+    let mut env = Env {
+        now: Time::from_secs(secs),
+        me: NodeId(1),
+        boot: 1,
+        origin: 1,
+        is_origin_unstored: false,
+        generation: Life::UNKNOWN,
+        prior_use: &mut PriorUse::default(),
+        view: 0,
+        is_forwarded: false,
+        leader: Some((LEADER, 1)),
+        voters: &[NodeId(1), LEADER, NodeId(3)],
+        is_in_use: true,
+        directory: &AllLive,
+        settings: &ExtendedConfig::default().registers,
+        limits: &Limits::DEFAULT,
+        request_timeout: REQUEST_TIMEOUT,
+        lease_duration: REQUEST_TIMEOUT / 2,
+        response_timeout: Duration::from_millis(25),
+        rng: &mut Rng::new([1; 32], Stream::Membership),
+        out: Output::default(),
+    };
+    call(&mut env);
+    env.out
+}
+
+/// Runs one step, and returns the last message that it sends.
+fn step(secs: u64, call: impl FnOnce(&mut Env<'_>)) -> (Message, Attempt) {
+    let (_, message, attempt) = with_env(secs, call).messages.pop().expect("the step sends a message");
+    (message, attempt)
+}
+
+fn serving() -> Reply {
+    Reply::State { term: Ballot::default(), state: RegisterState::Serving }
+}
+
+/// Returns a client that has sent a request at time zero, and has polled for its result a second later.
+fn polling_client() -> Client {
+    let mut client = Client::default();
+    client.submit(RegisterRequest::get("key"), Time::ZERO + REQUEST_TIMEOUT);
+    step(0, |env| {
+        client.follow_leader(env);
+        client.on_reply(LEADER, serving(), env);
+        client.step(env);
+    });
+    step(1, |env| client.step(env));
+    client
+}
+
+#[test]
+fn state_reply_does_not_stop_the_forwarding_of_result_polls() {
+    let mut client = polling_client();
+
+    let (_, attempt) = step(2, |env| {
+        client.on_reply(LEADER, serving(), env);
+        client.step(env);
+    });
+    assert_eq!(attempt, Attempt::Retry);
+}
+
+#[test]
+fn poll_is_urgent_in_the_second_half_of_the_timeout() {
+    let mut client = polling_client();
+
+    let (_, attempt) = step(REQUEST_TIMEOUT.as_secs() / 2, |env| client.step(env));
+    assert_eq!(attempt, Attempt::Urgent);
+}
+
+#[test]
+fn download_forwards_its_requests_if_the_first_ones_were_lost() {
+    let mut download = Download::of_blob(LEADER, Blob::Remote { handle: 7, len: 2_000 }, Time::ZERO);
+    step(0, |env| assert!(download.poll(env).is_pending()));
+    let (poll, _) = step(3, |env| assert!(download.poll(env).is_pending()));
+    let Message::Transfer(Transfer::Fetch { handle, tag, .. }) = poll else { panic!("{poll:?}") };
+
+    // The echo arrives directly, because the link is broken only towards the leader.
+    let (_, attempt) = step(4, |env| {
+        download.on_message(&Transfer::Echo { handle, tag }, env);
+        assert!(download.poll(env).is_pending());
+    });
+    assert_eq!(attempt, Attempt::Urgent);
+}
+
+#[test]
+fn repeated_handovers_after_failed_transfers_try_each_voter() {
+    let ballot = Ballot::default();
+    let status = Status {
+        process: Process { disk: 1, boot: 1 },
+        promised: ballot,
+        stamp: Stamp::default(),
+        trusts_disk: true,
+        has_disk: true,
+        is_foreign: false,
+    };
+    let mut rounds = Rounds::new(ballot);
+    for id in [2, 3].map(NodeId) {
+        rounds.add_follower(id);
+        rounds.on_ack(id, Ack { ballot, ticket: 1, status, sets: Vec::new(), table_id: None }, Time::ZERO);
+    }
+
+    let mut failed = FailedTransfers::default();
+    let mut successors = Vec::new();
+    for hour in 0..3 {
+        with_env(hour * 3_600, |env| successors.extend(failed.successor(&rounds, env)));
+    }
+    assert_eq!(successors, [3, 2, 3].map(NodeId));
+}
