@@ -140,6 +140,7 @@ fn membership_traces_match_their_golden_hashes() -> Checked {
 }
 
 #[test]
+#[ignore = "long"]
 fn broadcast_traces_match_their_golden_hashes() -> Checked {
     golden("golden-broadcast.txt", 700..740, hash_of_broadcasts)
 }

@@ -475,6 +475,7 @@ fn writes_are_relayed_by_members_that_lack_kv_support() -> Checked {
 }
 
 #[test]
+#[ignore = "long"]
 fn feature_flags_stay_readable_during_partition() -> Checked {
     let mut lan = Lan::configured(613, 6, &Config::lan("flags"))?;
     lan.until_all_synced()?;

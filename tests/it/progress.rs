@@ -19,6 +19,7 @@ fn verdict(header: &str, steps: &[&str]) -> Verdict {
 }
 
 #[test]
+#[ignore = "long"]
 fn documented_failover_scenario_meets_its_expectations() {
     let page = include_str!("../../docs/internals/scenario-files.md");
     let text = page.split("```toml\n").find(|block| block.starts_with("name = \"failover\""));

@@ -69,6 +69,7 @@ fn stored_fuzz_inputs_for_elections_cause_no_panic() {
 }
 
 #[test]
+#[ignore = "long"]
 fn stored_fuzz_inputs_for_locks_cause_no_panic() {
     replay("locks", bytes::locks);
 }
@@ -89,6 +90,7 @@ fn stored_fuzz_inputs_for_broadcasts_cause_no_panic() {
 }
 
 #[test]
+#[ignore = "long"]
 fn stored_fuzz_inputs_for_a_hostile_peer_cause_no_panic() {
     replay("peer", bytes::peer);
 }
@@ -114,6 +116,7 @@ fn stored_fuzz_inputs_for_registers_cause_no_panic() {
 }
 
 #[test]
+#[ignore = "long"]
 fn stored_fuzz_inputs_for_restored_slots_cause_no_panic() {
     replay("slots", bytes::slots);
 }

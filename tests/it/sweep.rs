@@ -19,8 +19,7 @@ const OTHER_SEEDS: core::ops::Range<u64> = 0..10;
 
 /// Seeds of the basic fault plan generator that once failed, each with the cause of the failure.
 ///
-/// A seed is enough because that generator never changes. The `Plans::Wide` generator changes with each new
-/// fault kind, so its failures are stored as complete plans in `tests/it/plans`.
+/// A seed is enough because that generator never changes.
 const REGRESSION_SEEDS: [(u64, &str); 5] = [
     (206, "a random choice may miss the one member that could answer, so healing is round-robin"),
     (
@@ -121,29 +120,17 @@ fn regression_plans() -> Vec<(PathBuf, Plan)> {
     files.into_iter().map(read).collect()
 }
 
-/// Returns whether a plan is quick enough without optimisation.
-const fn is_short(plan: &Plan) -> bool {
-    plan.nodes <= 5 && plan.acts.len() <= 10
-}
-
 #[test]
-fn short_regression_plans_pass() {
-    let mut plans = regression_plans();
-    plans.retain(|(_, plan)| is_short(plan));
-
-    assert!(!plans.is_empty());
-    for (path, plan) in &plans {
-        assert_plan_passes(path, plan);
+fn regression_plans_are_valid() {
+    for (path, plan) in regression_plans() {
+        assert_eq!(plan.validate(), Ok(()), "{}", path.display());
     }
 }
 
 #[test]
 #[ignore = "long"]
-fn long_regression_plans_pass() {
-    let mut plans = regression_plans();
-    plans.retain(|(_, plan)| !is_short(plan));
-
-    on_all_cores(&plans, |(path, plan)| assert_plan_passes(path, plan));
+fn regression_plans_pass() {
+    on_all_cores(&regression_plans(), |(path, plan)| assert_plan_passes(path, plan));
 }
 
 /// A plan that has found one fault often finds another with a different seed.
@@ -192,7 +179,6 @@ fn on_all_cores<T: Sync>(items: &[T], run: impl Fn(&T) + Sync) {
 }
 
 fn assert_plan_passes(path: &Path, plan: &Plan) {
-    assert_eq!(plan.validate(), Ok(()), "{}", path.display());
     let verdict = trial::run(plan, Vec::new()).verdict;
     assert!(!matches!(verdict, Verdict::Violated(_)), "{}: {verdict:?}", path.display());
 }

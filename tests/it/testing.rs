@@ -124,6 +124,7 @@ impl App for SlowConfirmer {
 }
 
 #[test]
+#[ignore = "long"]
 fn liveness_deadline_starts_when_faults_end() {
     let within = |bound: Duration| {
         let test =

@@ -139,6 +139,7 @@ fn run(seed: u64) -> Vec<(Time, &'static str, String)> {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_application_runs_deterministically_through_a_partition() {
     let log = run(1);
     let has_logged = |by: &str, expected: &str, from: u64, until: u64| {

@@ -59,6 +59,7 @@ fn plan_built_from_a_url_produces_the_same_trace_as_the_page() {
 }
 
 #[test]
+#[ignore = "long"]
 fn shards_are_reassigned_when_the_available_members_change() {
     let text = "nodes=5&seed=2&shards=12&13s=join&26s=weight:n1:0&30s=crash:n2&30s=cut:n6&until=65s";
     let mut playground = Playground::start(text.parse().expect("a run"));

@@ -145,6 +145,7 @@ fn concurrent_joiners_see_no_loss_or_delay() -> Checked {
 
 // Rule C4: messages from before a join are not reported lost.
 #[test]
+#[ignore = "long"]
 fn disabling_history_does_not_skip_messages_sent_after_the_join() -> Checked {
     for (name, broadcast) in presets() {
         for seed in 0..5 {

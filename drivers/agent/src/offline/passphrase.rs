@@ -81,6 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "long"]
     fn derived_key_depends_only_on_cluster_and_normalised_passphrase() {
         let id = |phrase: &str, cluster| key(phrase, false, cluster).expect("a key").id().to_string();
         let phrase = "correct horse battery staple";

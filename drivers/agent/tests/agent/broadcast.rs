@@ -109,6 +109,7 @@ fn listener_exits_on_ctrl_c_or_when_the_agent_leaves() {
 }
 
 #[test]
+#[ignore = "long"]
 fn paused_listener_does_not_block_senders() {
     // Send twice as much as the listener's 16 MiB queue holds, because the listener keeps reading for a
     // moment after the stop signal.

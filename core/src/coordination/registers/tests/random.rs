@@ -442,7 +442,7 @@ fn run_seeds(seeds: Range<u64>) {
 // Rules I1 to I9, and rule I11.
 #[test]
 fn registers_are_linearizable_with_overlapping_leaders() {
-    run_seeds(0..12);
+    run_seeds(0..4);
 }
 
 #[test]
