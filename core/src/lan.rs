@@ -57,6 +57,8 @@ pub(crate) struct Lan {
     pub(crate) broken: Vec<(u64, u64)>,
     /// Datagrams that contain a message of one of these kinds are dropped.
     pub(crate) dropped_kinds: Vec<Kind>,
+    /// The same for single senders.
+    pub(crate) dropped_from: Vec<(u64, Kind)>,
     /// The nodes whose links drop datagrams above 600 bytes.
     pub(crate) small_mtu: Vec<u64>,
     /// All links drop longer datagrams.
@@ -133,6 +135,7 @@ impl Lan {
             inbound_blocked: Vec::new(),
             broken: Vec::new(),
             dropped_kinds: Vec::new(),
+            dropped_from: Vec::new(),
             loss: 0,
             side: BTreeMap::new(),
             rng: Rng::new([4; 32], Stream::Membership),
@@ -275,8 +278,10 @@ impl Lan {
                         }
                     } else if slot == Slot::Ballot && !self.ballot_delay.is_zero() {
                         self.ballot_writes.insert((self.now + self.ballot_delay, id, serial));
-                    } else if matches!(slot, Slot::Map | Slot::Life | Slot::Roster)
-                        || slot == Slot::Ballot && self.confirms_ballots
+                    } else if matches!(
+                        slot,
+                        Slot::Map | Slot::Life | Slot::Roster | Slot::Lease | Slot::Founders
+                    ) || slot == Slot::Ballot && self.confirms_ballots
                         || self.confirms_all_writes
                     {
                         durable.push((slot, serial));
@@ -324,7 +329,7 @@ impl Lan {
         let mut is_dropped = bytes.len() > self.path_mtu;
         for kind in describe(&bytes).expect("nodes send only valid datagrams").kinds() {
             *self.kinds.entry(kind).or_insert(0) += 1;
-            is_dropped |= self.dropped_kinds.contains(&kind);
+            is_dropped |= self.dropped_kinds.contains(&kind) || self.dropped_from.contains(&(sender, kind));
         }
 
         let (from, to) = self.route(sender, to);

@@ -23,6 +23,7 @@ enum Coverage {
 const COVERAGE: &[(&str, Coverage)] = &[
     ("MTU_MIN", Test("mtu_outside_its_limits_is_refused")),
     ("MTU_MAX", Test("mtu_outside_its_limits_is_refused")),
+    ("WALL_CLOCK_END", Test("neither_an_early_creation_nor_an_absurd_clock_advances_kv_stamps")),
     ("NAME_BYTES_MAX", Test("boot_field_above_its_limit_is_refused")),
     ("ZONE_BYTES_MAX", Test("boot_field_above_its_limit_is_refused")),
     ("META_BYTES_MAX", Test("boot_field_above_its_limit_is_refused")),

@@ -1,5 +1,7 @@
 //! The context that a subsystem's handlers receive, and the signals between subsystems.
 
+mod small_slot;
+
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -14,6 +16,8 @@ use crate::base::time::Time;
 use crate::config::{Config, ExtendedConfig};
 use crate::link::{DatagramWriter, Link, Outbox};
 use crate::wire::{Candidacy, Forward, KvSummary, Message, TABLES};
+
+pub(crate) use small_slot::SmallSlot;
 
 /// The context of one call: the current time, the settings, and the outputs that handlers write to.
 #[derive(Debug)]
@@ -160,6 +164,8 @@ pub(crate) enum Signal {
     PingVoter { id: NodeId, addr: SocketAddr },
     /// A change of the voters needs fresh votes on a renewal, and fresh writes of the registers.
     RollCall,
+    /// The leader wants to add this node as a voter, and has the same lease settings.
+    TrialAsked { leader: NodeId, ticket: u64 },
     /// A voter has granted a renewal that was sent during the roll call.
     VoterPresent(NodeId),
     /// A member has answered a probe through another member.

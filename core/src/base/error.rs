@@ -408,7 +408,8 @@ pub enum Rejected {
     /// The registers have several [histories](crate::registers::History), so a recovery must name its source.
     RecoveryAmbiguous,
     /// No majority of the next voters has responded since the roster change was first requested. While the
-    /// registers serve, a removal also needs a new entry on the disks of that majority.
+    /// registers serve, a removal also needs a new entry on the disks of that majority. An added voter must
+    /// have the current roster, and must have cast a trial vote.
     AwaitingVoters,
     /// This member does not have the shard set open.
     ShardsClosed,
@@ -417,6 +418,9 @@ pub enum Rejected {
     CannotForward(NodeId),
     /// The command belongs to a [layer](crate::Layers) that this node does not run.
     MissingLayer,
+    /// The roster change would give a vote to this member, but the member is not running, grants no leases, or has
+    /// other lease settings. [`Node::explain`](crate::Node::explain) names the cause.
+    CannotVote(NodeId),
 }
 
 /// The part of a command that caused a [`Rejected`] error.
@@ -521,6 +525,7 @@ impl fmt::Display for Rejected {
             Self::ShardsClosed => {
                 write!(f, "shard set not open: open it first, with weight 0 to only send requests")
             }
+            Self::CannotVote(id) => write!(f, "member cannot vote: {id}"),
             Self::CannotForward(id) => {
                 write!(f, "{id} accepts no forwarded commands; it needs release 0.1.5 and all layers")
             }
@@ -676,7 +681,7 @@ debug_with_message! {
     Oneself Unreachable RosterSleeps OtherRoster LastVoter GaveUpVote QueryTime NoQuery NoLeases
     LockTtl NotNew ShardsOpen NoShards ReservedName
     UnissuedToken RecoveryNeedsLeader RecoveryNotNeeded NothingToRecover RecoveryAmbiguous AwaitingVoters
-    ShardsClosed CannotForward MissingLayer
+    ShardsClosed CannotForward MissingLayer CannotVote
 }
 
 impl core::error::Error for Rejected {}

@@ -283,6 +283,12 @@ pub enum Slot {
     /// [recovery](crate::Command::RecoverRegisters), instead of starting empty. A voter's first commit waits for
     /// this slot.
     RegisterUse,
+    /// The `election.lease` and `election.drift_ppm` under which this member votes. After a start with a smaller
+    /// value, the member abstains until the locks of the former lease have expired.
+    Lease,
+    /// The latest processes that have used this disk, and the founders of a first or forced roster. With
+    /// `election.confirm_roster`, they let a voter confirm that roster after a crash.
+    Founders,
 }
 
 impl Slot {
@@ -302,6 +308,8 @@ impl Slot {
         Self::Registers,
         Self::RegistersLog,
         Self::RegisterUse,
+        Self::Lease,
+        Self::Founders,
     ];
 
     /// Returns the file name that bruit's drivers use for this slot. Those files contain a header before the
@@ -323,6 +331,8 @@ impl Slot {
             Self::Registers => "registers.slot",
             Self::RegistersLog => "registers-log.slot",
             Self::RegisterUse => "register-use.slot",
+            Self::Lease => "lease.slot",
+            Self::Founders => "founders.slot",
         }
     }
 }

@@ -18,6 +18,15 @@ pub struct StartupWait {
     pub reason: WaitReason,
     /// The longest time that the wait can still last.
     pub remaining: Duration,
+    /// The former `election.lease`, if this voter abstains because that setting or `election.drift_ppm` was reduced.
+    #[serde(default)]
+    pub former_lease: Option<Duration>,
+}
+
+impl StartupWait {
+    pub(crate) const fn new(reason: WaitReason, remaining: Duration) -> Self {
+        Self { reason, remaining, former_lease: None }
+    }
 }
 
 /// The reason for a [`StartupWait`].

@@ -98,6 +98,11 @@ impl WallClock {
         Self { reading, read_at }
     }
 
+    /// Takes the reading to be that of a later moment.
+    pub(crate) const fn anchor(&mut self, read_at: Time) {
+        self.read_at = read_at;
+    }
+
     /// Returns the nanoseconds since 1970.
     pub(crate) const fn at(self, now: Time) -> u64 {
         self.reading.saturating_add(now.as_nanos().saturating_sub(self.read_at.as_nanos()))

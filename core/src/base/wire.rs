@@ -108,7 +108,7 @@ pub use profile::HeldRoster;
 #[doc(hidden)]
 pub use query::{DirectQuery, Response, ResponseBody};
 #[doc(hidden)]
-pub use quorum::{RosterAsk, RosterPart};
+pub use quorum::{RosterAsk, RosterPart, TrialAsk, TrialVote};
 #[doc(hidden)]
 pub use reconcile::{Compare, Delta, Items, KeyRange, RangeItems, Want};
 #[doc(hidden)]

@@ -14,7 +14,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::api::request::RequestId;
-use crate::api::roster::RosterChange;
+use crate::api::roster::{RosterChange, RosterVersion};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::config::Config;
@@ -67,6 +67,8 @@ pub(crate) enum Stage {
     Attempt { at: Time, delay: Duration },
     /// The registers have accepted the recovery.
     Recovering,
+    /// This node has adopted the roster, and waits for the voters to store it.
+    Committing(RosterVersion),
 }
 
 impl Job {

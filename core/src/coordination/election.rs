@@ -14,6 +14,7 @@
 
 mod acceptor;
 mod ballot;
+mod health;
 #[cfg(test)]
 mod model;
 mod proposer;
@@ -24,6 +25,7 @@ mod requests;
 mod saved;
 mod schedule;
 mod start;
+mod stored_lease;
 mod summary;
 #[cfg(test)]
 mod summary_model;
@@ -41,7 +43,7 @@ use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::api::action::Notice;
-use crate::api::boot::{Boot, PLAUSIBLE_EPOCH_END, Phase};
+use crate::api::boot::{Boot, PLAUSIBLE_ROUND_END, Phase, plausible_clock};
 use crate::api::command::Answer;
 use crate::api::life::Life;
 use crate::api::roster_ref::RosterRef;
@@ -58,11 +60,13 @@ use crate::swim::{Attempt, Peers};
 use crate::wire::Candidacy;
 use acceptor::Acceptor;
 use ballot::Ballot;
+use health::Health;
 use proposer::{OPEN_REQUESTS_MAX, Proposer};
 use requests::OutgoingRequest;
 use saved::SavedState;
 use schedule::Schedule;
 use start::{IdOwnership, PriorState};
+use stored_lease::StoredLease;
 use summary::{Inherited, Promises, SummaryPublisher, SummaryStore};
 use term::Term;
 use voting::IncomingRequest;
@@ -184,6 +188,8 @@ pub(crate) struct Election {
     publisher: SummaryPublisher,
     electorate: Electorate,
     ballot: Ballot,
+    stored_lease: StoredLease,
+    health: Health,
     /// The requests that cannot be granted until the promised round is on disk. Only the latest request of
     /// each candidate is kept.
     awaiting_disk: Vec<IncomingRequest>,
@@ -233,7 +239,8 @@ impl Election {
         let stored_ballot = ballot.written();
         let mut rng = Rng::new(boot.seed, Stream::Election);
         let ticket = rng.next_u64() >> 1;
-        let abstains_until = now + config.election.grant();
+        let stored_lease = StoredLease::restore(boot, &config.election)?;
+        let abstains_until = now + stored_lease.abstention(&config.election);
 
         let slot = boot.restored.iter().find(|(slot, _)| *slot == Slot::Locks);
         let saved = slot.and_then(|(_, bytes)| SavedState::decode(bytes)).filter(|_| config.election.durable);
@@ -271,6 +278,8 @@ impl Election {
             publisher: SummaryPublisher::default(),
             electorate: Electorate::default(),
             ballot,
+            stored_lease,
+            health: Health::default(),
             awaiting_disk: Vec::new(),
             summary_writes: 0,
             wall_clock: WallClock::new(boot.epoch, now),
@@ -291,6 +300,7 @@ impl Election {
         // that the original process granted.
         self.summary_store = SummaryStore::new(self.rng.next_u64());
         self.forget_prior_state();
+        self.stored_lease.slot.on_seed();
     }
 
     pub(crate) fn next_wake(&self) -> Option<Time> {
@@ -317,7 +327,12 @@ impl Election {
     /// Returns the highest round that this node accepts. Without this limit, one member could exhaust the
     /// round numbers of all others (rule A3).
     fn max_credible_round(&self) -> u64 {
-        PLAUSIBLE_EPOCH_END.max(self.proposer.highest_round + ROUND_JUMP_MAX)
+        PLAUSIBLE_ROUND_END.max(self.proposer.highest_round + ROUND_JUMP_MAX)
+    }
+
+    /// Returns the round that the wall clock shows, or 0 if the clock cannot be right (rule E5).
+    fn clock_round(&self, now: Time) -> u64 {
+        plausible_clock(self.wall_clock.at(now)).unwrap_or(0)
     }
 
     /// Returns the rank of a candidate. The highest-ranked candidate stands first (rules E11 and E27).
@@ -445,7 +460,7 @@ impl Election {
 
         // The previous voters may have issued tokens that these voters have never seen (rule E5).
         if is_forced {
-            self.proposer.observe_round(self.wall_clock.at(cx.now).min(PLAUSIBLE_EPOCH_END - 1));
+            self.proposer.observe_round(self.clock_round(cx.now));
         }
 
         // Renew for a full lease first, because a short lease (`lease_term`) could expire before the voters
@@ -497,6 +512,8 @@ impl Election {
         cx: &mut Ctx<'_>,
     ) {
         let leadership = self.leadership(other_candidates, quorum_state, cx.config, cx.now);
+        self.health.set_vacant(leadership == Leadership::Vacant && other_candidates.is_running, cx.now);
+
         if cx.now < self.reports_no_quorum_from
             && (self.reported, leadership) == (Leadership::Vacant, Leadership::NoQuorum)
         {

@@ -61,6 +61,7 @@ use crate::config::Config;
 use crate::context::{Ctx, Signal};
 use crate::error::{ConfigError, Field, Rejected};
 use crate::quorum::RegisterReplicas;
+use crate::swim::Peers;
 use crate::wire::RegisterBatch;
 use codec::Codec as _;
 use disk::Disk;
@@ -154,33 +155,30 @@ pub(crate) struct Registers {
 }
 
 impl Registers {
-    /// Restores the registers. `generation` comes from the stored roster.
-    pub(crate) fn new(boot: &Boot, generation: Life) -> Result<Self, ConfigError> {
-        let slot = |wanted| boot.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes);
-        let slots = slot(Slot::Registers).zip(slot(Slot::RegistersLog));
+    /// Restores whether the cluster has had registers, which a node without the coordination layer keeps too.
+    /// `generation` comes from the stored roster.
+    pub(crate) fn restore_use(&mut self, boot: &Boot, generation: Life) -> Result<(), ConfigError> {
+        let prior_use = PriorUse::restore(boot.slot(Slot::RegisterUse), generation);
+        self.prior_use = prior_use.map_err(|slot| ConfigError::Restored { slot })?;
+        self.is_supported = true;
+        Ok(())
+    }
+
+    /// Restores this member's copy, after [`restore_use`](Self::restore_use).
+    pub(crate) fn restore(&mut self, boot: &Boot, generation: Life) -> Result<(), ConfigError> {
+        let slots = boot.slot(Slot::Registers).zip(boot.slot(Slot::RegistersLog));
         let mut rng = Rng::new(boot.seed, Stream::Registers);
-        let seed = rng.next_u64();
+        self.seed = rng.next_u64();
+        self.has_disk = slots.is_some();
 
-        let invalid = |slot| ConfigError::Restored { slot };
-        let mut prior_use = PriorUse::restore(slot(Slot::RegisterUse), generation).map_err(invalid)?;
-
-        let mut active = None;
         if let Some((snapshot, log)) = slots.filter(|(snapshot, log)| !snapshot.is_empty() || !log.is_empty())
         {
-            let mut replica = Replica::restore(snapshot, log, rng.next_u64()).map_err(invalid)?;
-            replica.report_restored_use(&mut prior_use, generation);
-            active = Some(Box::new(ActiveState::new(replica, rng)));
+            let replica = Replica::restore(snapshot, log, rng.next_u64());
+            let mut replica = replica.map_err(|slot| ConfigError::Restored { slot })?;
+            replica.report_restored_use(&mut self.prior_use, generation);
+            self.active = Some(Box::new(ActiveState::new(replica, rng)));
         }
-
-        Ok(Self {
-            active,
-            prior_use,
-            searched_generation: Life::UNKNOWN,
-            seed,
-            has_disk: slots.is_some(),
-            is_supported: true,
-            has_tiny_limits: false,
-        })
+        Ok(())
     }
 
     pub(crate) fn disable(&mut self) {
@@ -223,10 +221,9 @@ impl Registers {
     }
 
     /// Catches up on the members' records after a change of the generation. Later records arrive as signals.
-    pub(crate) fn follow_generation(&mut self, services: Services<'_>) {
-        let generation = services.generation();
+    pub(crate) fn follow_generation(&mut self, generation: Life, peers: Peers<'_>) {
         if core::mem::replace(&mut self.searched_generation, generation) != generation {
-            let level = services.peers.register_use(generation);
+            let level = peers.register_use(generation);
             self.on_use_reported(UseOfOrigin { generation, level }, generation);
         }
     }
@@ -236,6 +233,14 @@ impl Registers {
         if let Some((serial, bytes)) = self.prior_use.next_write() {
             cx.out.store(Slot::RegisterUse, serial, &bytes);
         }
+    }
+
+    pub(crate) fn has_unstored_use(&self) -> bool {
+        self.prior_use.is_unstored()
+    }
+
+    pub(crate) const fn on_use_stored(&mut self, serial: u64) {
+        self.prior_use.on_stored(serial);
     }
 
     /// Makes the replicas store another entry, if this node leads them (rule E32).
@@ -442,9 +447,6 @@ impl Registers {
     }
 
     pub(crate) fn on_stored(&mut self, slot: Slot, serial: u64, services: Services<'_>, cx: &mut Ctx<'_>) {
-        if slot == Slot::RegisterUse {
-            self.prior_use.on_stored(serial);
-        }
         if self.is_active() {
             self.step(services, cx, &mut |protocol, env| protocol.on_stored(slot, serial, env));
         }

@@ -51,7 +51,7 @@ pub use crate::status::QuorumState as Standing;
 pub use crate::status::{NodeStatus, QuorumState, Reason, Tally};
 pub use bootstrap::FirstRoster;
 pub use read::{Listed, View};
-pub(crate) use rosters::{Evidence, LocalRoster, RegisterReplicas};
+pub(crate) use rosters::{Evidence, LocalRoster, RegisterReplicas, Unfitness};
 
 /// The quorum timers. Timers that are due at the same time fire in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -115,6 +115,8 @@ impl Quorum {
     /// Reseeds the random number generator.
     pub(crate) fn on_seed(&mut self, seed: [u8; 32]) {
         self.rosters.rng = Rng::new(seed, Stream::Quorum);
+        self.rosters.directory.on_seed();
+        self.rosters.has_changed = true;
     }
 
     /// Whether this node has a roster. Without a roster, quorum tracking is idle.
@@ -136,6 +138,8 @@ impl Quorum {
         match message {
             wire::Quorum::RosterAsk(request) => self.rosters.on_request(from, *request, cx),
             wire::Quorum::RosterPart(part) => self.rosters.on_part(from, part, peers, cx),
+            wire::Quorum::TrialAsk(request) => self.rosters.on_trial_ask(from.id, *request, cx),
+            wire::Quorum::TrialVote(vote) => self.rosters.on_trial_vote(from.id, *vote, cx.now),
         }
     }
 

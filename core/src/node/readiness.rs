@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::boot::Phase;
 use crate::base::id::{MemberState, NodeId, Slot};
 use crate::base::time::Time;
-use crate::config::Config;
+use crate::config::{Config, ElectionMode};
 use crate::node::Node;
 use crate::status::{QuorumState, Reason};
 use crate::wire::Capability;
@@ -60,6 +60,11 @@ pub enum Readiness {
     /// The member is a voter that has started without a roster, and abstains until a majority of the voters
     /// confirms the roster that it has found. See `election.confirm_roster`.
     Unconfirmed,
+    /// The roster gives this member a vote, but its `election.mode` is not `Lease`, so it never votes.
+    NotVoting,
+    /// The member is a voter, but the leader has not used its votes for two leases. Stopping another voter now
+    /// could leave the leader without a majority.
+    VotesIgnored,
 }
 
 impl Readiness {
@@ -90,15 +95,24 @@ impl fmt::Display for Readiness {
             Self::Unstored(slot) => {
                 write!(f, "{} cannot be written to the state directory: see the log", slot.file_name())
             }
-            Self::Abstaining => f.write_str("this voter abstains for one lease period after its start"),
+            Self::Abstaining => f.write_str("this voter abstains after its start, until its earlier votes have expired"),
             Self::NotAdmitted => f.write_str(
                 "this voter's copy of the registers is not admitted: it does not count towards their majority yet, \
                  or has not caught up. Do not stop another voter, and see `bruit register status`",
             ),
             Self::Unconfirmed => f.write_str(
                 "roster unconfirmed: this voter started without a roster, and abstains until a majority of the \
-                 voters confirms it. If this persists, start all voters; if half or more of them have lost their \
-                 disks, run `bruit roster set FILE --force` on one member",
+                 voters confirms it. If this persists, start all voters. If they all run, half or more of them have \
+                 lost their disks, or a crash of 0.1.5 or earlier has interrupted the first start; then run `bruit \
+                 roster set FILE --force` on one member",
+            ),
+            Self::NotVoting => f.write_str(
+                "voter without leases: the roster gives this member a vote, but it does not vote; restart it with \
+                 --voters or BRUIT_VOTERS",
+            ),
+            Self::VotesIgnored => f.write_str(
+                "votes ignored: the leader does not count this voter's votes. Do not stop another voter. Check the link \
+                 to the leader; if this host's clock has ever been past 2043, upgrade the leader to 0.1.6 or later",
             ),
         }
     }
@@ -244,6 +258,15 @@ impl Node {
         }
         if election.is_voter(config) && !self.subsystems.upper.get().quorum.rosters.local.is_confirmed {
             return Readiness::Unconfirmed;
+        }
+
+        let local = &self.subsystems.upper.get().quorum.rosters.local;
+        let has_lease_vote = local.is_voter() && local.followed().is_some_and(|roster| roster.leased);
+        if has_lease_vote && config.election.mode != ElectionMode::Lease {
+            return Readiness::NotVoting;
+        }
+        if self.election().is_ignored(now) {
+            return Readiness::VotesIgnored;
         }
 
         // Every start writes the epoch to disk. If that write is still unconfirmed, assume that the voter

@@ -20,6 +20,7 @@ mod unconfirmed;
 mod upper;
 
 use core::net::SocketAddr;
+use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -79,6 +80,8 @@ impl Subsystems {
         let epoch = boot.epoch(Rng::new(boot.seed, Stream::Epoch).next_u64())?;
         let mut upper = CachedUpperLayers::new(&boot, epoch, config, now)?;
         layers.data.restore(upper.get_mut(), &boot, config, now)?;
+        let generation = upper.get().quorum.rosters.local.roster_ref.known_generation();
+        upper.get_mut().registers.restore_use(&boot, generation)?;
         layers.coordination.restore(upper.get_mut(), &boot)?;
         let mut membership = Membership::new(boot, epoch, config, now);
 
@@ -132,6 +135,15 @@ impl Subsystems {
             return self.upper.get().next_coordination_wake();
         }
         soonest(soonest(self.membership.next_wake(), self.upper.next_wake()), self.unconfirmed.next_wake())
+    }
+
+    /// Starts the clocks that count from the start of the process. The node may have been created with any earlier
+    /// time, so the `delay` since then proves nothing (rule E25).
+    #[cold]
+    pub(crate) fn on_first_event(&mut self, delay: Duration, now: Time) {
+        let upper = self.upper.get_mut();
+        upper.kv.on_first_event(delay, now);
+        upper.election.on_first_event(delay, now);
     }
 
     /// Lets membership detect a pause of this process before the event is handled (rule B7).
@@ -434,11 +446,17 @@ impl Subsystems {
         self.unconfirmed.on_stored(slot, serial, cx.now);
         let upper = self.upper.get_mut();
         match slot {
-            Slot::Map | Slot::Roster | Slot::Life => upper.quorum.rosters.on_stored(slot, serial, cx),
+            Slot::Map | Slot::Roster | Slot::Life | Slot::Founders => {
+                upper.quorum.rosters.on_stored(slot, serial, cx)
+            }
             Slot::SeenSet | Slot::Kv | Slot::KvRecent | Slot::KvLatest => {
                 self.layers.data.on_stored(self, slot, serial, cx)
             }
-            Slot::Ballot | Slot::Registers | Slot::RegistersLog | Slot::RegisterUse => {
+            Slot::RegisterUse => {
+                upper.registers.on_use_stored(serial);
+                self.layers.coordination.on_stored(self, slot, serial, cx);
+            }
+            Slot::Ballot | Slot::Lease | Slot::Registers | Slot::RegistersLog => {
                 self.layers.coordination.on_stored(self, slot, serial, cx)
             }
             Slot::Epoch | Slot::Members | Slot::Locks => {}
@@ -471,13 +489,16 @@ impl Subsystems {
     /// Lets the upper layers react to the event, and flushes their messages and notices.
     fn update_upper_layers(&mut self, cx: &mut Ctx<'_>) {
         let Layers { data, coordination, .. } = self.layers;
+        if cx.extended.election.confirm_roster {
+            self.store_boot(cx);
+        }
         if self.upper.get().quorum.is_bootstrapping() {
             coordination.follow_named_voters(self, cx);
             self.drain_signals(cx);
         }
         if self.upper.get().quorum.has_roster() {
+            self.publish_register_use(cx);
             self.follow_quorum(cx);
-            coordination.follow_generation(self);
         }
 
         if self.upper.get().kv.awaits_first_contact() {
@@ -516,7 +537,7 @@ impl Subsystems {
     /// Delivers a signal to membership and the rosters.
     fn on_signal(&mut self, signal: Signal, cx: &mut Ctx<'_>) {
         let Self { membership, upper, .. } = self;
-        let quorum = &mut upper.get_mut().quorum;
+        let UpperLayers { quorum, registers, .. } = upper.get_mut();
 
         match signal {
             Signal::Started => {
@@ -544,6 +565,9 @@ impl Subsystems {
             Signal::VoterPresent(id) => quorum.rosters.on_present(id),
             Signal::AckRelayed(id) => quorum.on_ack(id),
             Signal::SoleVoterForced => membership.stand_alone(),
+            Signal::RegisterUse(fact) => {
+                registers.on_use_reported(fact, quorum.rosters.local.roster_ref.known_generation());
+            }
             Signal::Stopped => quorum.rosters.on_stopped(cx),
 
             // Only the optional layers need these.
@@ -559,7 +583,7 @@ impl Subsystems {
             | Signal::TokenUsed(_)
             | Signal::Fenced(_)
             | Signal::HandOver(_)
-            | Signal::RegisterUse(_)
+            | Signal::TrialAsked { .. }
             | Signal::RollCall => {}
         }
     }

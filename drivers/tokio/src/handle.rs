@@ -324,7 +324,8 @@ impl Bruit {
     /// Changes the roster, and returns the new roster version.
     ///
     /// With lease elections, a change of the voters waits until a majority of the next voters has responded,
-    /// so that an undetected crash cannot end the quorum. Dropping the future cancels the change.
+    /// so that an undetected crash cannot end the quorum. Dropping the future until then cancels the change.
+    /// The call also waits for a majority to store it, as [`change_roster`](Self::change_roster) does.
     ///
     /// # Errors
     ///
@@ -332,6 +333,14 @@ impl Bruit {
     /// lease durations.
     pub async fn change_roster_checked(&self, change: RosterChange) -> Result<RosterVersion, Rejected> {
         consume_budget().await;
+        let version = self.adopt_roster(change).await?;
+        for delay in self.shared.commit_delays(version) {
+            tokio::time::sleep(delay).await;
+        }
+        Ok(version)
+    }
+
+    async fn adopt_roster(&self, change: RosterChange) -> Result<RosterVersion, Rejected> {
         for delay in self.shared.roster_retry_delays() {
             match self.shared.try_change_roster(change.clone()) {
                 Err(Rejected::AwaitingVoters) => tokio::time::sleep(delay).await,

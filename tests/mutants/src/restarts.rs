@@ -11,8 +11,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["E25"],
         patches: &[(
             "core/src/membership/quorum/rosters/confirm.rs",
-            "HasFoundedCluster) && peers.is_founder_for(id)",
-            "HasFoundedCluster)",
+            "&& peers.founders(id).lists(peers.boot())",
+            "",
         )],
         by: By::Unit("coordination::locks::tests::restarts::wiped_voter_is_no_founder"),
     },

@@ -8,7 +8,7 @@ use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::base::id::{Incarnation, NodeId, Slot, is_multicast_or_broadcast};
-use crate::base::limits::{META_BYTES_MAX, NAME_BYTES_MAX, TAGS_BYTES_MAX, ZONE_BYTES_MAX};
+use crate::base::limits::{META_BYTES_MAX, NAME_BYTES_MAX, TAGS_BYTES_MAX, WALL_CLOCK_END, ZONE_BYTES_MAX};
 use crate::base::tags::{self, TagError};
 use crate::config::check_length;
 use crate::error::ConfigError;
@@ -20,7 +20,17 @@ pub(crate) const EPOCH_RANDOM_BITS: u32 = 20;
 const BOOT_EPOCH_END: u64 = Incarnation::EPOCH_END - (1 << 32);
 /// Members accept every epoch below this bound, whatever their wall clocks show. Read as nanoseconds since
 /// 1970, the bound lies in the year 2043.
-pub(crate) const PLAUSIBLE_EPOCH_END: u64 = 1 << 61;
+pub(crate) const PLAUSIBLE_EPOCH_END: u64 = WALL_CLOCK_END;
+
+/// Members accept every election round and register ballot below this bound. Rounds start at epochs, so the bound
+/// lies far above every epoch that a wall clock can cause, in this or an earlier release (rule A3).
+pub(crate) const PLAUSIBLE_ROUND_END: u64 = PLAUSIBLE_EPOCH_END / 2 * 3;
+
+/// Returns a reading of the wall clock, unless it is too far ahead to be true. Epochs, rounds and KV stamps never
+/// fall, so one such reading would otherwise affect them permanently (rule A3).
+pub(crate) fn plausible_clock(nanos: u64) -> Option<u64> {
+    (nanos < WALL_CLOCK_END).then_some(nanos)
+}
 
 /// The inputs for one process start (a *boot*): member identity, epoch, random seed and restored state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +52,8 @@ pub struct Boot {
     /// Change them later with [`Command::SetTags`](crate::Command::SetTags).
     pub tags: BTreeMap<String, String>,
     /// A lower bound for the epoch, a number that increases with each start of a member. The value must be
-    /// below 2⁶³ − 2³². Drivers pass the wall clock in nanoseconds.
+    /// below 2⁶³ − 2³². Drivers pass the wall clock in nanoseconds. The node ignores a value from
+    /// [`WALL_CLOCK_END`] on, and takes any other as the reading at its first event.
     ///
     /// The node picks an epoch that exceeds both this value and the stored epoch by a random amount. The
     /// epoch also exceeds every epoch that the node's seeds know for this id (rules A1 and A2a).
@@ -92,11 +103,17 @@ impl Boot {
         self.restored = Slot::ALL.iter().filter_map(content).collect();
     }
 
-    /// Returns the content to restore for a slot that was never written. The slots for recent KV changes and
-    /// for registers get empty content, which tells the node that the driver supports those slots.
+    /// Returns the restored content of a slot.
+    pub(crate) fn slot(&self, wanted: Slot) -> Option<&[u8]> {
+        self.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes)
+    }
+
+    /// Returns the content to restore for a slot that was never written. The slots that early drivers did not
+    /// have get empty content, which tells the node that the driver supports those slots.
     pub(crate) fn default_content(slot: Slot) -> Option<Vec<u8>> {
         let is_for_registers = matches!(slot, Slot::Registers | Slot::RegistersLog | Slot::RegisterUse);
-        (is_for_registers || matches!(slot, Slot::KvRecent | Slot::KvLatest)).then(Vec::new)
+        let is_for_votes = matches!(slot, Slot::Lease | Slot::Founders);
+        (is_for_registers || is_for_votes || matches!(slot, Slot::KvRecent | Slot::KvLatest)).then(Vec::new)
     }
 
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
@@ -141,8 +158,7 @@ impl Boot {
         let random = random & ((1 << EPOCH_RANDOM_BITS) - 1);
         let stored = self.restored.iter().find(|(slot, _)| *slot == Slot::Epoch);
 
-        // Cap the wall clock reading, because members would reject an epoch far in the future (rule A3).
-        let clock = self.epoch.clamp(1, PLAUSIBLE_EPOCH_END - 1);
+        let clock = plausible_clock(self.epoch).unwrap_or(0).max(1);
         let Some((slot, bytes)) = stored else { return Ok(clock + random) };
 
         let invalid = ConfigError::Restored { slot: *slot };

@@ -115,6 +115,8 @@ pub enum Command {
     /// Changes the roster, which lists the cluster's nodes and voters, and returns [`Answer::Roster`].
     ///
     /// All members adopt the change. The command is also allowed before the node starts and after it stops.
+    /// The answer precedes the replication, so a crash of this node can still lose the change.
+    /// [`Administer`](Self::Administer) answers only once a majority of the voters has stored it.
     ChangeRoster(RosterChange),
     /// Gives up this node's vote, in preparation for leaving permanently. The command has no effect on a
     /// non-voter.

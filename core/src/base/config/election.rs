@@ -44,7 +44,8 @@ pub struct ElectionConfig {
     /// failover time. At least four times `probe_timeout`, at most one hour.
     ///
     /// Electing a leader takes one lease duration after the leader crashes, and also after start-up. All
-    /// members must use the same value. Stop all voters before you lower the value.
+    /// members must use the same value. A voter that restarts on its disk with a lower value abstains for five
+    /// former leases. If any voter has no disk, stop all voters for that long before you lower the value.
     ///
     /// Default 5 s (Chubby uses "a few seconds"), 2 s in `local`, 15 s in `wan`.
     #[doc(alias = "failover")]
@@ -92,7 +93,10 @@ pub enum ElectionMode {
 }
 
 impl ElectionConfig {
-    pub(super) const fn standard() -> Self {
+    /// The lease of the preset `fast`.
+    pub(crate) const FAST_LEASE: Duration = Duration::from_millis(1_250);
+
+    pub(crate) const fn standard() -> Self {
         Self {
             mode: ElectionMode::Off,
             priority: 0,
@@ -141,7 +145,7 @@ impl ElectionConfig {
         Candidacy { priority: self.priority, stands, leads: 0 }
     }
 
-    pub(super) fn validate(&self, probe_timeout: Duration) -> Result<(), ConfigError> {
+    pub(crate) fn validate(&self, probe_timeout: Duration) -> Result<(), ConfigError> {
         check_at_most("one millisecond", Duration::from_millis(1), "election.patience", self.patience)?;
         check_at_most("election.patience", self.patience, "election.lease", self.lease)?;
         check_at_most("four times probe_timeout", probe_timeout * 4, "election.lease", self.lease)?;

@@ -39,12 +39,17 @@ pub(crate) enum Capability {
     ConfirmsRoster,
     /// The member sends, receives and forwards requests through channels (rule J1).
     Requests,
+    /// The member casts a trial vote before it becomes a voter (rule E32).
+    TrialVotes,
     /// The member runs no broadcasts, queries, member maps or KV store (rule G9).
-    LacksData = 14,
+    LacksData,
     /// The member runs no election, locks, shards, requests or registers (rule G9).
     LacksCoordination,
     /// The founders that the member lists are older than every lease of their generation (rule E25).
     HasFoundedCluster,
+    /// The member is still writing its boot number to its disk, so a crash would lose its place among the
+    /// founders of a roster (rule E33).
+    HasUnstoredBoot,
 }
 
 impl Capability {
@@ -91,9 +96,9 @@ impl Capabilities {
         self.0 & capability.bit() != 0
     }
 
-    /// Returns this set with the capability added if `is_present`.
+    /// Returns this set with the capability added or removed.
     pub(crate) const fn with(self, capability: Capability, is_present: bool) -> Self {
-        if is_present { Self(self.0 | capability.bit()) } else { self }
+        if is_present { Self(self.0 | capability.bit()) } else { Self(self.0 & !capability.bit()) }
     }
 
     /// Returns the capabilities of a node without the data layer. Earlier releases see that it has no KV store.

@@ -9,7 +9,7 @@ use super::sizes::{FOUNDER_BYTES, FOUNDERS_MAX};
 
 pub(super) const FOUNDERS_TAG: u8 = 4;
 
-/// The processes of the voters that were running when this member created or forced its roster.
+/// The processes of the voters that were running when a roster was created or forced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Founders {
     boot_prefixes: Vec<u8>,
@@ -27,9 +27,18 @@ impl Founders {
         Self { boot_prefixes: prefixes.collect(), have_no_past: false }
     }
 
-    /// Returns whether the value of an extension lists a process.
-    pub(super) fn lists(value: &[u8], boot: u64) -> bool {
-        value.chunks_exact(FOUNDER_BYTES).any(|prefix| boot.to_le_bytes().starts_with(prefix))
+    /// Decodes the value of an extension.
+    pub(crate) fn read(value: &[u8]) -> Self {
+        let prefixes = value.chunks_exact(FOUNDER_BYTES).take(Self::MAX);
+        Self { boot_prefixes: prefixes.flatten().copied().collect(), have_no_past: false }
+    }
+
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.boot_prefixes
+    }
+
+    pub(crate) fn lists(&self, boot: u64) -> bool {
+        self.boot_prefixes.chunks_exact(FOUNDER_BYTES).any(|prefix| boot.to_le_bytes().starts_with(prefix))
     }
 
     pub(crate) fn append_to(&self, record: &mut Vec<u8>) {

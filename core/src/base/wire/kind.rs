@@ -25,7 +25,7 @@ use super::member::{Accused, Alive, Verdict};
 use super::new_key::NewKey;
 use super::probe::{Ack, KvSummary, Nack, Ping, PingReq, RelayedAck};
 use super::query::{DirectQuery, Response};
-use super::quorum::{RosterAsk, RosterPart};
+use super::quorum::{RosterAsk, RosterPart, TrialAsk, TrialVote};
 use super::reconcile::{Compare, Delta, Items, Want};
 use super::register::RegisterBatch;
 use super::scuttle::{Frontiers, Pull};
@@ -264,6 +264,8 @@ kinds! {
     Quorum<'a> {
         96 RosterAsk "roster-ask" Validated;
         97 RosterPart<'a> "roster-part" Validated;
+        98 TrialAsk "trial-ask" Validated;
+        99 TrialVote "trial-vote" Validated;
     }
     /// A leader election message.
     Election {

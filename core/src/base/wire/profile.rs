@@ -98,9 +98,9 @@ impl<'a> Profile<'a> {
         self.extensions().roster
     }
 
-    /// Returns whether the member confirms its roster for the process with this boot number.
-    pub(crate) fn lists_founder(self, boot: u64) -> bool {
-        Founders::lists(self.extensions().founders, boot)
+    /// Returns the processes for which the member confirms its roster.
+    pub(crate) fn founders(self) -> Founders {
+        Founders::read(self.extensions().founders)
     }
 
     pub(crate) fn ended_boot(self) -> Option<u64> {

@@ -253,6 +253,9 @@ fn check_maps_and_rosters(golden: &mut GoldenChecker) {
     golden.check(RosterAsk { version: 0x1abc, offset: 5 }, "roster-ask 1abc from 5", "60 0800 bc1a0000 05000000");
     let part = RosterPart { version: 0x1abc, len: 7, offset: 5, bytes: &[8, 9] };
     golden.check(part, "roster-part 1abc 5..7 of 7", "61 0e00 bc1a0000 07000000 05000000 0809");
+    let trial = TrialAsk { ticket: 1, lease: 2, drift_ppm: 3 };
+    golden.check(trial, "trial-ask 1", "62 1400 0100000000000000 0200000000000000 03000000");
+    golden.check(TrialVote { ticket: 1 }, "trial-vote 1", "63 0800 0100000000000000");
 }
 
 #[rustfmt::skip]

@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use super::{Election, Leadership, OtherCandidates};
+use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::config::{Config, ElectionMode};
 use crate::quorum::QuorumState;
@@ -81,6 +82,28 @@ impl View<'_> {
         let stands = self.election.candidacy.stands
             && (!uses_leases || self.election.electorate.has(self.election.me));
         stands || self.election.other_candidates(self.membership.peers(), self.config).highest.is_some()
+    }
+
+    /// Returns how long this voter has seen a majority of the voters up, but no leader. Returns `None` until that
+    /// has lasted three leases beyond the voters' waits after a start.
+    #[must_use]
+    pub fn stall(self, now: Time) -> Option<Duration> {
+        let Election { health, acceptor, .. } = self.election;
+        let stall = health.stall(acceptor.abstains_until, self.config.election.lease, now);
+        stall.filter(|_| self.election.is_voter(self.config))
+    }
+
+    /// Returns whether a member has another `election.lease` or `election.drift_ppm` than this node. Two such voters
+    /// ignore each other's votes.
+    #[must_use]
+    pub fn has_other_lease(self, member: NodeId) -> bool {
+        self.membership.peers().has_other_lease(member)
+    }
+
+    /// Whether a leader keeps renewing its lease without using this voter's votes.
+    pub(crate) fn is_ignored(self, now: Time) -> bool {
+        self.election.health.is_ignored(self.config.election.lease, now)
+            && matches!(self.leadership(), Leadership::Following { .. })
     }
 
     /// Returns this node's election priority.

@@ -1,8 +1,9 @@
-//! Exhaustive checks of the rules that shorten the waits after a start (rules E25 and E28).
+//! Exhaustive checks of the rules for the waits after a start (rules E3, E25 and E28).
 //!
 //! The models are abstract, because the rules concern disks, files and kernels. Each must be safe as specified,
 //! and unsafe with any one of its flaws.
 
+mod lease_change;
 mod successor;
 mod uptime;
 mod voters;

@@ -11,7 +11,6 @@ use super::proposer::{Progress, Stage};
 use super::summary::{Inherited, SummaryPublisher};
 use super::voting::{IncomingRequest, with_trailer};
 use super::{Election, Timer};
-use crate::api::boot::PLAUSIBLE_EPOCH_END;
 use crate::base::id::NodeId;
 use crate::base::time::{Time, nanos};
 use crate::context::{Ctx, Signal};
@@ -352,7 +351,7 @@ impl Election {
         // If all voters have lost their disks, only a round taken from the wall clock exceeds the earlier
         // fencing tokens (rule E5).
         if stage == Stage::PreVote && vote.granted && cx.config.election.durable && !self.has_ballot() {
-            self.proposer.observe_round(self.wall_clock.at(cx.now).min(PLAUSIBLE_EPOCH_END - 1));
+            self.proposer.observe_round(self.clock_round(cx.now));
         }
 
         match self.proposer.on_vote(from, vote, majority, cx.config.election.lease, cx.now) {

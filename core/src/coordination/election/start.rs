@@ -10,7 +10,7 @@ use super::Election;
 use super::saved::{Proof, SavedState, SavedVotes};
 use super::summary::Promises;
 use crate::api::action::Notice;
-use crate::api::boot::{Boot, PLAUSIBLE_EPOCH_END};
+use crate::api::boot::Boot;
 use crate::base::id::Slot;
 use crate::base::time::{Time, nanos};
 use crate::config::{Config, ElectionMode};
@@ -38,8 +38,10 @@ pub(super) enum PriorState {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Predecessor {
     state: SavedState,
-    /// When this process has read the state.
+    /// The time of this process's first event.
     restored_at: Time,
+    /// The time between the creation of the node and that event, which may or may not have passed.
+    creation_delay: Duration,
     /// The predecessor had stopped at least this long before.
     stopped_for: Duration,
 }
@@ -74,11 +76,28 @@ impl PriorState {
         if !has_same_epoch || state.ballot != stored_ballot || is_set_back {
             return Self::Unknown;
         }
-        Self::Saved(Box::new(Predecessor { state, restored_at: now, stopped_for: Duration::ZERO }))
+        Self::Saved(Box::new(Predecessor {
+            state,
+            restored_at: now,
+            creation_delay: Duration::ZERO,
+            stopped_for: Duration::ZERO,
+        }))
     }
 }
 
 impl Election {
+    /// Counts the wall clock and the pause of a saved state from the node's first event, `delay` after its creation.
+    pub(crate) fn on_first_event(&mut self, delay: Duration, now: Time) {
+        self.wall_clock.anchor(now);
+        self.acceptor.abstains_until = self.acceptor.abstains_until + delay;
+        self.reports_no_quorum_from = self.reports_no_quorum_from + delay;
+
+        if let PriorState::Saved(predecessor) = &mut self.prior_state {
+            predecessor.restored_at = now;
+            predecessor.creation_delay = delay;
+        }
+    }
+
     /// Whether this or an earlier process has stored a ballot.
     pub(crate) fn has_ballot(&self) -> bool {
         self.ballot.written() != 0
@@ -128,7 +147,7 @@ impl Election {
             IdOwnership::Left(at) => at,
             IdOwnership::Continuous => return,
             IdOwnership::New => {
-                self.acceptor.abstains_until = cx.now + settings.grant();
+                self.acceptor.abstains_until = cx.now + self.stored_lease.abstention(settings);
                 return self.apply_prior_state(cx);
             }
         };
@@ -140,12 +159,12 @@ impl Election {
             return;
         }
 
-        let floor = epoch.max(self.wall_clock.at(cx.now).min(PLAUSIBLE_EPOCH_END - 1));
+        let floor = epoch.max(self.clock_round(cx.now));
         self.acceptor.floor = self.acceptor.floor.max(floor);
         self.proposer.observe_round(floor);
 
         if !self.is_sole_voter() || absence > settings.lease * SAVED_SUMMARY_LEASES {
-            self.acceptor.abstains_until = cx.now + settings.grant();
+            self.acceptor.abstains_until = cx.now + self.stored_lease.abstention(settings);
             self.summary_store.reset();
         }
     }
@@ -201,7 +220,10 @@ impl Election {
 
     fn resume_short_stop(&mut self, predecessor: Predecessor, stopped_at: u64, cx: &Ctx<'_>) {
         let valid_for = nanos(cx.config.election.lease * SAVED_SUMMARY_LEASES);
-        if stopped_at >= self.wall_clock.at(cx.now).saturating_sub(valid_for) {
+
+        // Here the longer stop is the safe assumption.
+        let latest_reading = self.wall_clock.at(cx.now + predecessor.creation_delay);
+        if stopped_at >= latest_reading.saturating_sub(valid_for) {
             self.summary_store.assume(predecessor.state.summary);
             self.acceptor.abstains_until = cx.now;
         }
@@ -233,17 +255,21 @@ impl Election {
             return None;
         }
         if now < self.acceptor.abstains_until {
-            let remaining = self.acceptor.abstains_until.since(now);
-            return Some(StartupWait { reason: WaitReason::Abstention, remaining });
+            return Some(self.abstention(now));
         }
 
         // The summary is current only while a leader renews it.
         self.acceptor.granted_until(now)?;
         let leases = LockSummary::decode(self.summary_store.summary())?.saturated_leases()?;
-        Some(StartupWait {
-            reason: WaitReason::UnknownLocks,
-            remaining: config.election.grant() * leases.into(),
-        })
+        Some(StartupWait::new(WaitReason::UnknownLocks, config.election.grant() * leases.into()))
+    }
+
+    fn abstention(&self, now: Time) -> StartupWait {
+        StartupWait {
+            reason: WaitReason::Abstention,
+            remaining: self.acceptor.abstains_until.since(now),
+            former_lease: self.stored_lease.former.as_ref().map(|former| former.lease),
+        }
     }
 
     /// Notifies the application once of each period in which this voter abstains.
@@ -255,8 +281,7 @@ impl Election {
             && self.is_voter(cx.config)
         {
             self.reported_abstention = until;
-            let wait = StartupWait { reason: WaitReason::Abstention, remaining: until.since(cx.now) };
-            cx.out.notify(Notice::StartupWait(wait));
+            cx.out.notify(Notice::StartupWait(self.abstention(cx.now)));
         }
     }
 

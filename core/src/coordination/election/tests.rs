@@ -1,6 +1,7 @@
 //! Election tests with a few nodes on a lossless network.
 
 mod lost_voters;
+mod procedures;
 mod slow;
 
 use std::vec::Vec;

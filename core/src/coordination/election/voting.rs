@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::acceptor::{GrantTimes, Owner, Vote, VoteRequest};
 use super::proposer::Stage;
 use super::{Election, ballot};
-use crate::base::id::NodeId;
+use crate::base::id::{NodeId, Slot};
 use crate::base::time::Time;
 use crate::config::ElectionMode;
 use crate::context::Ctx;
@@ -58,7 +58,13 @@ impl Election {
             ElectionMessage::LeaseVote(LeaseVote { ticket, granted, promised, wait })
                 if promised <= self.max_credible_round() =>
             {
-                let wait = Duration::from_millis(wait.into()).min(settings.grant());
+                // Only a voter whose lease was reduced refuses for longer than a crashed leader's penalty.
+                let wait = Duration::from_millis(wait.into());
+                if wait > settings.grant() * 2 {
+                    self.health.on_wait_announced(cx.now + wait);
+                }
+
+                let wait = wait.min(settings.grant());
                 self.on_vote(from.id, Vote { ticket, granted, promised, wait }, trailer, peers, cx);
             }
             ElectionMessage::LeaseVote(_) => {}
@@ -75,7 +81,20 @@ impl Election {
     ) {
         let LeaseAsk { step, ticket, round, boot, voters, heir, ended } = request;
         let is_same_electorate = voters == self.electorate.digest && self.electorate.has(from.id);
-        if !is_same_electorate || round.max(ended) > self.max_credible_round() {
+        let is_valid = is_same_electorate && round.max(ended) <= self.max_credible_round();
+
+        // The leader echoes this voter's cookie only if it has accepted one of its votes. Other lease settings
+        // are no fault of this voter, because they occur in each rolling change.
+        if step == Step::Propose {
+            let cookie = self.summary_store.trailer(step, true, cx.now).map(|trailer| trailer.cookie);
+            let is_echoed = trailer.summary.is_empty() || Some(trailer.cookie) == cookie;
+            if is_valid && is_echoed || peers.has_other_lease(from.id) {
+                self.health.on_counted_renewal();
+            } else {
+                self.health.on_uncounted_renewal(cx.config.election.lease, cx.now);
+            }
+        }
+        if !is_valid {
             return;
         }
         self.proposer.observe_round(round);
@@ -132,12 +151,13 @@ impl Election {
         vote.granted
     }
 
-    /// Holds a request back if granting it needs a promise that is not on the disk yet (rule E5).
+    /// Holds a request back if granting it needs a promise or a lease that is not on the disk yet (rules E3 and E5).
     fn waits_for_disk(&mut self, request: IncomingRequest, times: GrantTimes, cx: &mut Ctx<'_>) -> bool {
         let IncomingRequest { owner, vote_request, .. } = request;
         let settings = &cx.config.election;
         let is_promise = matches!(vote_request.step, Step::Prepare | Step::Propose);
-        if !settings.durable || !is_promise || self.ballot.covers(vote_request.round) {
+        let is_stored = self.ballot.covers(vote_request.round) && self.stored_lease.covers(settings);
+        if !settings.durable || !is_promise || is_stored {
             return false;
         }
 
@@ -178,10 +198,14 @@ impl Election {
         peers.send(from, &message, Attempt::retry_if(request.is_forwarded), &mut self.rng, cx);
     }
 
-    /// Handles a completed ballot write, and votes on the requests that were waiting for it. Their lock
+    /// Handles a completed write, and votes on the requests that were waiting for it. Their lock
     /// summaries are not used.
-    pub(crate) fn on_stored(&mut self, serial: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        self.ballot.on_stored(serial);
+    pub(crate) fn on_stored(&mut self, slot: Slot, serial: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if slot == Slot::Lease {
+            self.stored_lease.slot.on_stored(serial);
+        } else {
+            self.ballot.on_stored(serial);
+        }
 
         // The highest round goes first, so that only one candidate continues.
         let mut awaiting_disk = core::mem::take(&mut self.awaiting_disk);

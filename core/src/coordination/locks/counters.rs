@@ -129,7 +129,7 @@ impl Counters {
         // A predecessor passes its own wait for unknown locks on by saturating all counters.
         let blocks_all = self.is_unknown(now) || self.unclaimed.len() == usize::from(self.len);
         let reason = if blocks_all { WaitReason::UnknownLocks } else { WaitReason::UnclaimedLocks };
-        Some(StartupWait { reason, remaining })
+        Some(StartupWait::new(reason, remaining))
     }
 
     /// Handles a holder's first report that it holds a lock. Returns whether the leader may now grant the

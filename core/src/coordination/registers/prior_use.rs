@@ -6,20 +6,25 @@
 //! a forced roster ──────────┘             └─► the leader's decision to create a table
 //! ```
 
+use alloc::vec::Vec;
+
 use serde::{Deserialize, Serialize};
 
 use crate::api::life::Life;
 use crate::api::register_use::{RegisterUse, UseOfOrigin};
 use crate::base::id::Slot;
 
-/// The slot contains the generation and the level.
-const SLOT_BYTES: usize = 8 + 1;
+/// A stored fact consists of the generation and the level.
+const FACT_BYTES: usize = 8 + 1;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct PriorUse {
     /// `None` while there is nothing to record, so that unused registers store nothing (rule I11).
     known: Option<UseOfOrigin>,
-    /// The content of the slot.
+    /// The fact about the previous origin. It follows `known` in the slot, which is written before the roster, so
+    /// a crash can return this member to that origin.
+    previous: Option<UseOfOrigin>,
+    /// The first fact in the slot.
     stored: Option<UseOfOrigin>,
     /// The content of the write in flight.
     writing: Option<UseOfOrigin>,
@@ -33,15 +38,17 @@ impl PriorUse {
     pub(super) fn restore(slot: Option<&[u8]>, generation: Life) -> Result<Self, Slot> {
         let written = slot.filter(|bytes| !bytes.is_empty());
         let stored = written.map(|bytes| decode(bytes).ok_or(Slot::RegisterUse)).transpose()?;
-        let mut prior_use = Self { known: stored, stored, has_disk: slot.is_some(), ..Self::default() };
+        let previous = written.and_then(|bytes| decode(bytes.get(FACT_BYTES..)?));
+        let mut prior_use =
+            Self { known: stored, previous, stored, has_disk: slot.is_some(), ..Self::default() };
 
         // This release updates the slot with each forced roster, so an earlier release has stored a later one.
-        let is_current = stored.is_some_and(|stored| {
+        let is_current = stored.into_iter().chain(previous).any(|stored| {
             stored.generation.origin() == generation.origin() && stored.generation >= generation
         });
-        if !is_current {
-            prior_use.learn(generation, RegisterUse::implied_by_old_release(generation));
-        }
+        let level =
+            if is_current { RegisterUse::None } else { RegisterUse::implied_by_old_release(generation) };
+        prior_use.learn(generation, level);
         Ok(prior_use)
     }
 
@@ -54,13 +61,29 @@ impl PriorUse {
         self.stored
     }
 
-    /// Adds evidence about the local generation. A fact about another origin is forgotten.
+    pub(super) fn is_unstored(&self) -> bool {
+        self.has_disk && self.known != self.stored
+    }
+
+    fn level_in(&self, generation: Life) -> RegisterUse {
+        self.known().level_in(generation).max(self.previous.unwrap_or_default().level_in(generation))
+    }
+
+    /// Adds evidence about the local generation.
     pub(super) fn learn(&mut self, generation: Life, level: RegisterUse) {
-        let level = level.max(self.known().level_in(generation));
+        let is_used = level.max(self.level_in(generation)) > RegisterUse::None;
 
         // Without the slot, a restart would take the bit of a forced roster for evidence.
-        if !generation.is_unknown() && (level > RegisterUse::None || generation.has_forced_bit()) {
-            self.known = Some(UseOfOrigin { generation, level });
+        if !generation.is_unknown() && (is_used || generation.has_forced_bit()) {
+            self.record(generation, level);
+        }
+    }
+
+    fn record(&mut self, generation: Life, level: RegisterUse) {
+        let level = level.max(self.level_in(generation));
+        let replaced = self.known.replace(UseOfOrigin { generation, level });
+        if replaced.is_some_and(|fact| fact.generation.origin() != generation.origin()) {
+            self.previous = replaced;
         }
     }
 
@@ -73,18 +96,17 @@ impl PriorUse {
             return true;
         }
 
-        self.known = Some(UseOfOrigin { generation, level: level.max(self.known().level_in(generation)) });
+        self.record(generation, level);
         !self.has_disk || self.stored.is_some_and(|stored| stored.level_in(generation) >= level)
     }
 
     /// Returns the serial number and the content of the next write, if one is due. One write is in flight at a
     /// time.
-    pub(super) fn next_write(&mut self) -> Option<(u64, [u8; SLOT_BYTES])> {
-        let known =
-            self.known.filter(|_| self.has_disk && self.writing.is_none() && self.known != self.stored)?;
+    pub(super) fn next_write(&mut self) -> Option<(u64, Vec<u8>)> {
+        let known = self.known.filter(|_| self.writing.is_none() && self.is_unstored())?;
         self.writing = Some(known);
         self.serial += 1;
-        Some((self.serial, encode(known)))
+        Some((self.serial, [known].into_iter().chain(self.previous).flat_map(encode).collect()))
     }
 
     /// Writes the slot again. A process that resumes from a snapshot gets no confirmation of an earlier write,
@@ -101,14 +123,14 @@ impl PriorUse {
     }
 }
 
-const fn encode(fact: UseOfOrigin) -> [u8; SLOT_BYTES] {
+const fn encode(fact: UseOfOrigin) -> [u8; FACT_BYTES] {
     let [a, b, c, d, e, f, g, h] = fact.generation.0.to_le_bytes();
     [a, b, c, d, e, f, g, h, fact.level as u8]
 }
 
-/// Decodes the slot. Later releases may append fields.
+/// Decodes one fact. Every release ignores the bytes that follow.
 fn decode(bytes: &[u8]) -> Option<UseOfOrigin> {
-    let [generation @ .., level] = *bytes.first_chunk::<SLOT_BYTES>()?;
+    let [generation @ .., level] = *bytes.first_chunk::<FACT_BYTES>()?;
     let level = *[RegisterUse::None, RegisterUse::Possible, RegisterUse::Certain].get(usize::from(level))?;
     Some(UseOfOrigin { generation: Life(u64::from_le_bytes(generation)), level })
 }

@@ -9,7 +9,7 @@ use super::message::{Ack, Message, Transfer};
 use super::replica::Replica;
 use super::sessions::ClientId;
 use super::transfer::Uploads;
-use crate::api::boot::PLAUSIBLE_EPOCH_END;
+use crate::api::boot::PLAUSIBLE_ROUND_END;
 use crate::api::register::RegisterState;
 use crate::base::id::{NodeId, Slot};
 use crate::error::Rejected;
@@ -111,7 +111,7 @@ impl Protocol {
     fn admit_round(&mut self, round: u64, env: &Env<'_>) -> bool {
         let known = self.replica.promised.round.max(env.leader.map_or(0, |(_, token)| token));
         let limit =
-            known.max(self.exceeded_round_limit).max(PLAUSIBLE_EPOCH_END).saturating_add(ROUND_JUMP_MAX);
+            known.max(self.exceeded_round_limit).max(PLAUSIBLE_ROUND_END).saturating_add(ROUND_JUMP_MAX);
         if round > limit {
             self.exceeded_round_limit = limit;
         }

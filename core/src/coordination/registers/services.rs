@@ -146,7 +146,7 @@ fn batches(messages: &[(NodeId, Message, Attempt)]) -> Vec<(NodeId, Attempt, Vec
 
 impl Directory for Services<'_> {
     fn live_boot(&self, id: NodeId) -> Option<u64> {
-        self.peers.live_addr(id).and_then(|_| self.peers.boot_of(id))
+        self.peers.voter_addr(id).and_then(|_| self.peers.boot_of(id))
     }
 
     fn has_old_release(&self, id: NodeId) -> bool {

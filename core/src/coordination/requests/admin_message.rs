@@ -36,8 +36,13 @@ const PLAIN_REASONS: [Rejected; 15] = [
 ];
 
 /// The reasons that name a member. Their codes start at [`FIRST_MEMBER_REASON`].
-const MEMBER_REASONS: [fn(NodeId) -> Rejected; 4] =
-    [Rejected::UnknownMember, Rejected::ChangesQuorum, Rejected::OtherRoster, Rejected::GaveUpVote];
+const MEMBER_REASONS: [fn(NodeId) -> Rejected; 5] = [
+    Rejected::UnknownMember,
+    Rejected::ChangesQuorum,
+    Rejected::OtherRoster,
+    Rejected::GaveUpVote,
+    Rejected::CannotVote,
+];
 const FIRST_MEMBER_REASON: u8 = 128;
 const UNVERIFIED_ROSTER: u8 = 254;
 const OTHER_REASON: u8 = 255;
@@ -179,6 +184,7 @@ fn reason_code(reason: &Rejected) -> Option<(u8, u64)> {
         Rejected::UnknownMember(id)
         | Rejected::ChangesQuorum(id)
         | Rejected::OtherRoster(id)
+        | Rejected::CannotVote(id)
         | Rejected::GaveUpVote(id) => id.0,
         _ => 0,
     };

@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::entry::{Entry, State};
+use super::entry::{EXPIRY_MAX, Entry, State};
 use super::tombstones::{RebalanceStep, Tombstones};
 use crate::base::id::{NodeId, hash64};
 use crate::base::key::Key;
@@ -151,6 +151,14 @@ impl Table {
         let before = self.entries.get(key).map_or(0, |local| local.bytes(key));
         let new = entry.bytes(key);
         new <= before || self.bytes - before + new <= quota.saturating_mul(QUOTA_FACTOR)
+    }
+
+    pub(super) fn postpone_expiries(&mut self, delay: Duration) {
+        for (until, key) in core::mem::take(&mut self.expiries) {
+            let until = (until + delay).min(EXPIRY_MAX);
+            self.entries.get_mut(&key).expect("each expiry belongs to an entry").until = until;
+            self.expiries.insert((until, key));
+        }
     }
 
     /// Returns the next expiry of a value or tombstone.

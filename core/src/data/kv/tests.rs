@@ -661,7 +661,7 @@ fn last_write_still_wins_after_a_clock_jump_is_corrected() {
 // Rule D9.
 #[test]
 fn value_written_during_a_clock_jump_can_be_overwritten() {
-    for jump in [YEAR_NANOS, u64::MAX] {
+    for jump in [YEAR_NANOS, crate::base::limits::WALL_CLOCK_END - 1] {
         let mut lan = lan(2);
         lan.command(1, Command::SetWallClock { nanos: jump });
         let (ahead, _) = lan.kv(1, [Write::put("k", "ahead")]);

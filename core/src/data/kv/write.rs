@@ -2,11 +2,13 @@
 
 use alloc::collections::BTreeMap;
 
+use core::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::Kv;
 use super::entry::{EXPIRY_MAX, Entry, TIMESTAMP_END};
-use crate::api::boot::PLAUSIBLE_EPOCH_END;
+use crate::api::boot::{PLAUSIBLE_EPOCH_END, plausible_clock};
 use crate::api::command::{Answer, Expect, Unchanged, Write};
 use crate::base::collections::collect_by_insertion;
 use crate::base::id::Version;
@@ -53,8 +55,16 @@ impl TimestampSource {
 impl Kv {
     /// Corrects the clock for later writes. Their timestamps keep increasing (rule D9).
     pub(crate) fn set_wall_clock(&mut self, nanos: u64, now: Time) -> Answer {
-        self.timestamps = TimestampSource { last: self.timestamps.last, ..TimestampSource::new(nanos, now) };
+        if let Some(nanos) = plausible_clock(nanos) {
+            self.timestamps.wall_clock = WallClock::new(nanos, now);
+        }
         Answer::Done
+    }
+
+    /// Counts the wall clock and the restored expiries from the node's first event, `delay` after its creation.
+    pub(crate) fn on_first_event(&mut self, delay: Duration, now: Time) {
+        self.timestamps.wall_clock.anchor(now);
+        self.table.postpone_expiries(delay);
     }
 
     /// Writes several keys atomically.

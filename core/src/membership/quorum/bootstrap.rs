@@ -18,6 +18,7 @@ use crate::config::{Config, ElectionMode};
 use crate::context::{Ctx, Signal};
 use crate::error::Rejected;
 use crate::swim::Peers;
+use crate::wire::Capability;
 
 /// A node creates the roster after it has been the first running voter for this many probe intervals. The
 /// wait lets a node that has just started discover the other members.
@@ -312,8 +313,11 @@ impl Quorum {
         }
     }
 
+    /// Whether a voter runs, and would remain a founder through a crash (rule E33).
     fn is_running(&self, id: NodeId, peers: Peers<'_>) -> bool {
-        (id == self.rosters.local.me && peers.may_publish().is_ok()) || peers.voter_addr(id).is_some()
+        let is_up =
+            (id == self.rosters.local.me && peers.may_publish().is_ok()) || peers.voter_addr(id).is_some();
+        is_up && !peers.supports(id, Capability::HasUnstoredBoot)
     }
 }
 

@@ -161,6 +161,12 @@ impl<'a> View<'a> {
         })
     }
 
+    /// Returns whether a roster that this node has made is still current, and a crash of this node could lose it.
+    #[must_use]
+    pub fn is_committing(self, version: RosterVersion) -> bool {
+        self.version() == version && !self.quorum.rosters.is_committed(version, self.membership.peers())
+    }
+
     /// Returns whether a voter of the roster has `election.confirm_roster`.
     #[doc(hidden)]
     #[must_use]

@@ -8,6 +8,7 @@
 
 mod change;
 mod confirm;
+mod directory;
 mod disk;
 mod fetch;
 mod local;
@@ -15,6 +16,7 @@ mod replicas;
 mod roll_call;
 #[cfg(test)]
 mod tests;
+mod trial;
 mod verify;
 mod vote_removal;
 
@@ -26,7 +28,7 @@ use super::has_left;
 use crate::api::action::Notice;
 use crate::api::boot::{Boot, Phase};
 use crate::api::life::{Life, Lives};
-use crate::api::roster::Roster;
+use crate::api::roster::{Roster, RosterVersion};
 use crate::api::roster_ref::RosterRef;
 use crate::base::deadlines::Deadlines;
 use crate::base::id::{NodeId, Slot};
@@ -39,13 +41,16 @@ use crate::error::{ConfigError, Rejected};
 use crate::swim::{Peers, RosterUpdate};
 use crate::wire::Founders;
 use confirm::Confirmation;
+use directory::Directory;
 use disk::Disk;
 use fetch::Fetch;
 use roll_call::RollCall;
+use trial::Trial;
 
 pub(crate) use local::LocalRoster;
 pub(crate) use replicas::RegisterReplicas;
 pub(crate) use roll_call::Evidence;
+pub(crate) use trial::Unfitness;
 
 /// The roster timers. Timers that are due at the same time fire in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -92,6 +97,10 @@ pub(crate) struct Rosters {
     responses: ResponseLimit,
     /// With leases, the time at which the roster reached a majority of the voters (rule E2).
     committed_at: Option<Time>,
+    /// The latest roster that is known to have reached a majority of its voters.
+    committed: RosterVersion,
+    /// The latest roster that this node has made as the leader.
+    led_change: RosterVersion,
     /// With leases, the fencing token under which this node last published a roster.
     last_publish_token: u64,
     /// The replica set of the registers. It is updated before each event that can change the voters.
@@ -99,9 +108,14 @@ pub(crate) struct Rosters {
     /// Whether the registers still need this node's copy. It is updated while the node gives up its vote.
     pub(crate) is_register_replica: bool,
     roll_calls: Vec<RollCall>,
+    /// The latest trials, newest first, with at most one for each member.
+    trials: Vec<Trial>,
     confirmation: Confirmation,
-    /// The processes for which this node confirms the current roster, as its author.
+    /// The processes for which this node confirms the current roster, as its author or as one of them.
     founders: Founders,
+    pub(crate) directory: Directory,
+    /// Whether the use of registers is being written. The roster is stored after it.
+    awaits_register_use: bool,
     pub(crate) disk: Disk,
     /// The writes that remove another cluster's KV keys from the disk. The roster is stored after them.
     awaited_kv_writes: Vec<(Slot, u64)>,
@@ -116,7 +130,7 @@ pub(crate) struct Rosters {
 
 impl Rosters {
     pub(super) fn new(boot: &Boot, cluster: &str) -> Result<Self, ConfigError> {
-        let slot = |wanted| boot.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes);
+        let slot = |wanted| boot.slot(wanted);
         let generations = slot(Slot::Life).map_or(Ok(Lives::default()), Lives::read);
         let generations = generations.map_err(|_| ConfigError::Restored { slot: Slot::Life })?;
         if !generations.cluster.is_empty() && generations.cluster != cluster {
@@ -128,6 +142,7 @@ impl Rosters {
 
         let local = LocalRoster::new(boot.id, slot(Slot::Roster), &generations);
         let local = local.ok_or(ConfigError::Restored { slot: Slot::Roster })?;
+        let directory = Directory::restore(boot, &generations);
         Ok(Self {
             is_restored: local.roster.is_some(),
             stores_register_use: slot(Slot::RegisterUse).is_some(),
@@ -139,13 +154,18 @@ impl Rosters {
             awaits_first_roster: false,
             responses: ResponseLimit::default(),
             committed_at: None,
+            committed: RosterVersion::NONE,
+            led_change: RosterVersion::NONE,
             last_publish_token: 0,
             register_replicas: RegisterReplicas::Unused,
             disk: Disk::new(boot.name.clone(), local.roster_ref, slot(Slot::Life).is_some()),
             is_register_replica: false,
             roll_calls: Vec::new(),
             confirmation: Confirmation::default(),
-            founders: Founders::default(),
+            trials: Vec::new(),
+            founders: directory.founders_of(local.roster_ref),
+            directory,
+            awaits_register_use: false,
             awaited_kv_writes: Vec::new(),
             archived: None,
             reported_generation: Life::UNKNOWN,
@@ -209,6 +229,9 @@ impl Rosters {
 
     /// Handles a completed disk write.
     pub(crate) fn on_stored(&mut self, slot: Slot, serial: u64, cx: &mut Ctx<'_>) {
+        if slot == Slot::Founders {
+            self.directory.on_stored(serial);
+        }
         self.disk.on_stored(slot, serial, cx);
         if self.advertised != self.local.roster_ref {
             self.pending_event.get_or_insert(RosterEvent::External);
@@ -275,7 +298,12 @@ impl Rosters {
     pub(super) fn follow(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.try_verify(peers, cx);
         self.try_confirm(peers, cx);
-        if self.may_store_roster() {
+
+        // A driver may configure an idle node before its disk is ready. Such a node knows no other founder.
+        if peers.phase() != Phase::Idle {
+            self.directory.store(&self.founders, self.local.roster_ref, self.disk.generation(), cx);
+        }
+        if self.may_store_roster() && !self.directory.is_pending() && !self.awaits_register_use {
             self.disk.write(self.local.roster_ref, &self.local.bytes, cx);
         }
         self.update_committed(peers, cx);
@@ -283,6 +311,12 @@ impl Rosters {
         if has_left(peers) {
             self.deadlines.clear();
         }
+    }
+
+    /// Delays the storing of the roster while the use of registers is not durable (rule I7).
+    pub(crate) const fn await_register_use(&mut self, is_unstored: bool) {
+        self.has_changed |= self.awaits_register_use != is_unstored;
+        self.awaits_register_use = is_unstored;
     }
 
     /// Returns whether the roster is confirmed, and the disk has no KV keys from before a change of origin.

@@ -26,7 +26,7 @@ use crate::config::Config;
 use crate::context::Ctx;
 use crate::error::Rejected;
 use crate::reconcile::Peer;
-use crate::wire::{Candidacy, Capability, StoreWrite};
+use crate::wire::{Candidacy, Capability, Founders, Profile, StoreWrite};
 
 /// A link counts as broken, rather than lossy, after this many direct probes in a row have failed.
 const UNLINKED_AFTER_PROBES: u8 = 8;
@@ -95,9 +95,18 @@ impl<'a> Peers<'a> {
         table.get(id).and_then(Entry::roster_ref).unwrap_or(RosterRef::NONE).seen_by(local.roster_ref)
     }
 
-    /// Returns whether a member has created or forced its roster while this process was running (rule E33).
-    pub(crate) fn is_founder_for(self, id: NodeId) -> bool {
-        self.membership.members.table.get(id).is_some_and(|entry| entry.lists_founder(self.boot()))
+    /// Returns the processes that were running when a member's roster was created or forced (rule E33).
+    pub(crate) fn founders(self, id: NodeId) -> Founders {
+        let profile = self.membership.members.table.get(id).and_then(Entry::profile);
+        profile.map(Profile::founders).unwrap_or_default()
+    }
+
+    /// Returns whether a member's record shows another `election.lease` or `election.drift_ppm`. These have the
+    /// first two bytes of the digest, so one difference in 256 stays hidden.
+    pub(crate) fn has_other_lease(self, id: NodeId) -> bool {
+        let Members { local, table, .. } = &self.membership.members;
+        let profile = table.get(id).and_then(Entry::profile);
+        profile.is_some_and(|profile| (profile.shared_digest() ^ local.shared()) & 0xffff != 0)
     }
 
     /// Returns an earlier process that a member has declared ended. The member may be this node (rule E28).

@@ -76,6 +76,12 @@ impl Members {
         self.local.capabilities = self.local.capabilities.with(capability, true);
     }
 
+    /// Adds or removes a capability. Returns whether that changes the local record.
+    pub(crate) fn set_capability(&mut self, capability: Capability, is_present: bool) -> bool {
+        let capabilities = self.local.capabilities.with(capability, is_present);
+        core::mem::replace(&mut self.local.capabilities, capabilities) != capabilities
+    }
+
     /// Advertises that this node has no data layer.
     pub(crate) const fn drop_data_capabilities(&mut self) {
         self.local.capabilities = self.local.capabilities.without_data();

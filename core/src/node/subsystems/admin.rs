@@ -10,7 +10,7 @@ use crate::admin::{
 use crate::api::command::Answer;
 use crate::api::register::{Recovery, RegisterError, RegisterResponse, RegisterState};
 use crate::api::request::RequestId;
-use crate::api::roster::RosterChange;
+use crate::api::roster::{RosterChange, RosterVersion};
 use crate::base::id::NodeId;
 use crate::context::Ctx;
 use crate::error::Rejected;
@@ -114,6 +114,7 @@ impl Subsystems {
         let progress = match job.stage {
             Stage::Recovering => self.poll_recovery(cx),
             _ if self.upper.get().requests.expires_at(job.id).is_none() => Progress::Abandoned,
+            Stage::Committing(version) => self.poll_commit(version),
             Stage::Attempt { at, .. } if cx.now < at => Progress::Idle,
             Stage::Attempt { .. } => self.attempt(&mut job, cx),
         };
@@ -160,6 +161,10 @@ impl Subsystems {
         };
 
         let rejected = match result {
+            Ok(AdminResponse::Roster(version)) => {
+                job.stage = Stage::Committing(version);
+                return Progress::Continues;
+            }
             Ok(response) => return Progress::Ended(Ok(response)),
             Err(rejected) => rejected,
         };
@@ -197,6 +202,18 @@ impl Subsystems {
         upper.quorum.rosters.disk.write_cluster_name(cx);
         upper.change_roster(change, Evidence::RollCall, self.membership.peers(), cx)?;
         Ok(AdminResponse::Roster(upper.quorum.rosters.local.roster_ref.version))
+    }
+
+    /// Acknowledges a roster change once it survives a crash of this node (rule E2).
+    fn poll_commit(&self, version: RosterVersion) -> Progress {
+        let rosters = &self.upper.get().quorum.rosters;
+        if rosters.is_committed(version, self.membership.peers()) {
+            Progress::Ended(Ok(AdminResponse::Roster(version)))
+        } else if rosters.local.roster_ref.version == version {
+            Progress::Idle
+        } else {
+            Progress::Ended(Err(AdminError::Unknown))
+        }
     }
 
     fn start_recovery(&mut self, source: Recovery, cx: &Ctx<'_>) -> Result<(), Rejected> {

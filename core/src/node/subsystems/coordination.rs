@@ -14,7 +14,6 @@ use crate::context::{Ctx, Signal};
 use crate::error::{ConfigError, Rejected};
 use crate::quorum::{Evidence, RosterChange};
 use crate::reconcile::Peer;
-use crate::registers::Registers;
 use crate::requests::Destination;
 use crate::shards::{Services, Shards};
 use crate::swim::Peers;
@@ -22,8 +21,7 @@ use crate::wire::{self, LeaseTrailer, LockTerms, Message};
 
 impl CoordinationLayer for Present {
     fn restore(&self, upper: &mut UpperLayers, boot: &Boot) -> Result<(), ConfigError> {
-        upper.registers = Registers::new(boot, upper.quorum.rosters.local.roster_ref.known_generation())?;
-        Ok(())
+        upper.registers.restore(boot, upper.quorum.rosters.local.roster_ref.known_generation())
     }
 
     fn on_command(
@@ -134,10 +132,7 @@ impl CoordinationLayer for Present {
             Signal::TokenUsed(token) => upper.election.on_token_used(token, peers, cx),
             Signal::Fenced(fence) => upper.locks_mut(cx).on_fenced(fence, cx),
             Signal::HandOver(successor) => upper.hand_over(successor, peers, cx),
-            Signal::RegisterUse(fact) => {
-                let generation = upper.quorum.rosters.local.roster_ref.known_generation();
-                upper.registers.on_use_reported(fact, generation);
-            }
+            Signal::TrialAsked { leader, ticket } => upper.election.on_trial_asked(leader, ticket, peers, cx),
             Signal::RollCall => {
                 upper.election.call_roll(peers, cx);
                 upper.registers.call_roll();
@@ -168,8 +163,8 @@ impl CoordinationLayer for Present {
     fn on_stored(&self, node: &mut Subsystems, slot: Slot, serial: u64, cx: &mut Ctx<'_>) {
         let peers = node.membership.peers();
         let upper = node.upper.get_mut();
-        if slot == Slot::Ballot {
-            return upper.election.on_stored(serial, peers, cx);
+        if matches!(slot, Slot::Ballot | Slot::Lease) {
+            return upper.election.on_stored(slot, serial, peers, cx);
         }
 
         let (registers, services) = upper.register_services(peers);
@@ -178,11 +173,6 @@ impl CoordinationLayer for Present {
 
     fn follow_named_voters(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
         node.upper.get_mut().quorum.follow_named_voters(node.membership.peers(), cx);
-    }
-
-    fn follow_generation(&self, node: &mut Subsystems) {
-        let (registers, services) = node.upper.get_mut().register_services(node.membership.peers());
-        registers.follow_generation(services);
     }
 
     fn follow_leadership(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
@@ -330,20 +320,6 @@ impl Subsystems {
         self.drain_signals(cx);
     }
 
-    /// Stores and advertises whether the cluster has had registers (rule I7).
-    fn publish_register_use(&mut self, cx: &mut Ctx<'_>) {
-        let registers = &mut self.upper.get_mut().registers;
-
-        // A driver may configure an idle node before its disk is ready.
-        if self.membership.members.phase() != Phase::Idle {
-            registers.store_use(cx);
-        }
-        if self.membership.members.set_register_use(registers.known_use()) {
-            self.membership.members.publish_change(cx);
-            self.drain_signals(cx);
-        }
-    }
-
     fn follow_election(&mut self, cx: &mut Ctx<'_>) {
         let upper = self.upper.get_mut();
         if let Some(successor) = upper.election.successor_for_retirement(self.membership.peers(), cx) {
@@ -354,6 +330,7 @@ impl Subsystems {
         election.is_impaired = self.unconfirmed.has_stalled_registers(cx.config.election.lease, cx.now);
         let quorum_state = quorum.view(&self.membership).quorum_state();
         let peers = self.membership.peers();
+        election.store_lease(peers, cx);
         election.follow(quorum_state, &quorum.rosters.local, peers, cx);
         if election.may_be_founder(cx) && quorum.rosters.is_founder(peers) {
             election.on_founded(cx.now);

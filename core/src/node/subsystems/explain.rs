@@ -14,6 +14,7 @@ use crate::config::{Config, ElectionMode, ExtendedConfig};
 use crate::context::Ctx;
 use crate::election::Leadership;
 use crate::error::Rejected;
+use crate::quorum::Unfitness;
 use crate::quorum::{NodeStatus, Reason, RegisterReplicas};
 use crate::registers::{History, View};
 use crate::registers::{RegisterError, RegisterState};
@@ -45,9 +46,16 @@ impl<'a> Explainer<'a> {
                     _ => format!("{text}, and there is none; start the voters, or force a new roster first"),
                 }
             }
-            Rejected::RosterUnsettled => self.explain_unsettled_replicas().unwrap_or(text),
+            Rejected::CannotVote(id) => match Unfitness::of(*id, self.subsystems.membership.peers()) {
+                Some(cause) => format!("member cannot vote: {} {cause}", self.name_of(*id)),
+                None => format!("member cannot vote: {}", self.name_of(*id)),
+            },
+            Rejected::RosterUnsettled => {
+                self.explain_unsettled_replicas().or_else(|| self.explain_trial()).unwrap_or(text)
+            }
             Rejected::AwaitingVoters | Rejected::TooFewVoters => match self.explain_failed_replicas() {
                 Some(failed) => format!("{text}. {failed}"),
+                None if *rejected == Rejected::AwaitingVoters => self.explain_trial().unwrap_or(text),
                 None => text,
             },
             Rejected::NoLeases if self.config.election.mode == ElectionMode::Lease => {
@@ -61,6 +69,15 @@ impl<'a> Explainer<'a> {
             | Rejected::GaveUpVote(id) => text.replacen(&id.to_string(), &self.name_of(*id), 1),
             _ => text,
         }
+    }
+
+    fn explain_trial(self) -> Option<String> {
+        let id = self.subsystems.upper.get().quorum.rosters.awaited_trial(self.config, self.now)?;
+        Some(format!(
+            "no trial vote from {} yet: a new voter must have stored the roster, and must have ended the wait after \
+             its start; check its log and its disk, and try again",
+            self.name_of(id)
+        ))
     }
 
     pub(crate) fn register_error(self, error: &RegisterError) -> String {

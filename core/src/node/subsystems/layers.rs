@@ -91,7 +91,13 @@ impl Layers {
         let is_omitted = |slot: Slot| match slot {
             Slot::SeenSet | Slot::Map | Slot::Kv | Slot::KvRecent | Slot::KvLatest => !self.has_data(),
             Slot::Ballot | Slot::Locks | Slot::Registers | Slot::RegistersLog => !self.has_coordination(),
-            Slot::Epoch | Slot::Roster | Slot::Life | Slot::Members | Slot::RegisterUse => false,
+            Slot::Epoch
+            | Slot::Roster
+            | Slot::Life
+            | Slot::Members
+            | Slot::RegisterUse
+            | Slot::Lease
+            | Slot::Founders => false,
         };
         let omitted = boot.restored.iter().find(|(slot, bytes)| !bytes.is_empty() && is_omitted(*slot));
         omitted.map_or(Ok(()), |(slot, _)| Err(ConfigError::StateOfMissingLayer { slot: *slot }))
@@ -261,9 +267,6 @@ pub(super) trait CoordinationLayer: Sync + RefUnwindSafe {
 
     /// Creates the first roster from the named voters, once enough of them are running.
     fn follow_named_voters(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}
-
-    /// Tells the registers the generation of the current roster.
-    fn follow_generation(&self, node: &mut Subsystems) {}
 
     /// Lets the election, the registers and the locks react to the event.
     fn follow_leadership(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}

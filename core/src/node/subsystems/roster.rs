@@ -3,9 +3,11 @@
 
 use core::net::SocketAddr;
 
-use super::Subsystems;
+use super::{Subsystems, UpperLayers};
+use crate::api::boot::Phase;
+use crate::config::ElectionMode;
 use crate::context::Ctx;
-use crate::wire::{Message, Swim};
+use crate::wire::{Capability, Message, Swim};
 
 impl Subsystems {
     /// Updates the quorum state from the view, and applies the roster to the view.
@@ -27,6 +29,43 @@ impl Subsystems {
         self.drain_signals(cx);
 
         self.layers.data.follow_roster(self.upper.get_mut(), cx);
+    }
+
+    /// Stores and advertises whether the cluster has had registers. A node with any layers does so, before it
+    /// stores the generation, because wiped voters can continue that generation from its disk (rule I7).
+    pub(super) fn publish_register_use(&mut self, cx: &mut Ctx<'_>) {
+        let UpperLayers { quorum, registers, .. } = self.upper.get_mut();
+        let rosters = &mut quorum.rosters;
+        registers.follow_generation(rosters.local.roster_ref.known_generation(), self.membership.peers());
+
+        // A driver may configure an idle node before its disk is ready, but does not change the roster then.
+        let members = &mut self.membership.members;
+        if members.phase() != Phase::Idle || rosters.disk.has_changed(rosters.local.roster_ref) {
+            registers.store_use(cx);
+        }
+        rosters.await_register_use(registers.has_unstored_use());
+
+        if members.set_register_use(registers.known_use()) {
+            members.publish_change(cx);
+            self.drain_signals(cx);
+        }
+    }
+
+    /// Notes this process on its disk, and advertises whether that write is still in flight (rule E33).
+    pub(super) fn store_boot(&mut self, cx: &mut Ctx<'_>) {
+        let election = &cx.config.election;
+        let is_active = matches!(self.membership.members.phase(), Phase::Waiting | Phase::Running);
+        if !is_active || !election.durable || election.mode != ElectionMode::Lease {
+            return;
+        }
+
+        let directory = &mut self.upper.get_mut().quorum.rosters.directory;
+        directory.add_boot(self.membership.members.boot(), cx);
+        if self.membership.members.set_capability(Capability::HasUnstoredBoot, directory.has_unstored_boot())
+        {
+            self.membership.members.publish_change(cx);
+            self.drain_signals(cx);
+        }
     }
 
     /// Applies a pending roster change to membership.

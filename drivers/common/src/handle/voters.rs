@@ -38,6 +38,23 @@ impl<W: WakeUp> Shared<W> {
             return self.command(Command::ChangeRoster(change)).map(|answer| version_of(&answer));
         }
 
+        let version = self.adopt_roster(change)?;
+        for delay in self.commit_delays(version) {
+            thread::sleep(delay);
+        }
+        Ok(version)
+    }
+
+    /// Yields delays until a majority of the voters has stored a roster with leases, or the time is up.
+    pub fn commit_delays(&self, version: RosterVersion) -> impl Iterator<Item = Duration> {
+        self.roster_retry_delays().take_while(move |_| {
+            let driver = self.lock();
+            let quorum = driver.node().quorum();
+            quorum.roster().is_some_and(|roster| roster.leased) && quorum.is_committing(version)
+        })
+    }
+
+    fn adopt_roster(&self, change: RosterChange) -> Result<RosterVersion, Rejected> {
         for delay in self.roster_retry_delays() {
             match self.try_change_roster(change.clone()) {
                 Err(Rejected::AwaitingVoters) => thread::sleep(delay),

@@ -35,8 +35,8 @@ const NAMED_PEERS_MAX: usize = 3;
 pub const NO_VOTERS_YET: &str = "there are no voters yet";
 
 /// The remedy for voters whose roster no majority confirms.
-pub const UNCONFIRMED_REMEDY: &str = "start all voters; if half or more of them have lost their disks, run `bruit roster set FILE --force` on \
-     one member";
+pub const UNCONFIRMED_REMEDY: &str = "start all voters. If they all run, half or more of them have lost their disks, or a crash of \
+    0.1.5 or earlier has interrupted the first start; then run `bruit roster set FILE --force` on one member";
 
 /// A condition that needs an operator's attention, although the member may be ready.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,7 +62,7 @@ impl HealthWarning {
 /// Returns the warnings that follow from the node's state. `voter_names` are the configured voters.
 pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Vec<HealthWarning> {
     let latest = node.live_members().max_by_key(|member| member.incarnation.epoch).map(|member| member.id);
-    let clock = latest.and_then(|id| clock_ahead(node, id, wall_nanos));
+    let clock = ignored_clock(wall_nanos).or_else(|| clock_ahead(node, latest?, wall_nanos));
 
     // The readiness of an unconfirmed voter already gives the same reason.
     let election = blocked_election(node, now).filter(|_| node.readiness(now) != Readiness::Unconfirmed);
@@ -79,6 +79,7 @@ pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Ve
         voters(node, voter_names),
         unseen_voters(node),
         roster_without_leases(node),
+        other_leases(node),
         diskless_voter(node),
         stuck_shards(node, now),
     ];
@@ -200,7 +201,12 @@ pub(crate) fn blocked_runtime(time: Duration) -> HealthWarning {
 pub(crate) fn lasting_unreadiness(readiness: Readiness) -> Option<HealthWarning> {
     let needs_attention = matches!(
         readiness,
-        Readiness::Isolated { .. } | Readiness::Unanswered | Readiness::NotAdmitted | Readiness::Unconfirmed
+        Readiness::Isolated { .. }
+            | Readiness::Unanswered
+            | Readiness::NotAdmitted
+            | Readiness::Unconfirmed
+            | Readiness::NotVoting
+            | Readiness::VotesIgnored
     );
     needs_attention.then(|| HealthWarning::new("readiness", readiness.to_string()))
 }
@@ -294,6 +300,29 @@ fn roster_without_leases(node: &Node) -> Option<HealthWarning> {
     })
 }
 
+/// Returns a warning if running voters have other lease settings than this member.
+fn other_leases(node: &Node) -> Option<HealthWarning> {
+    let roster = node.quorum().roster().filter(|roster| roster.leased)?;
+    let voters = roster.nodes.iter().filter(|(id, seat)| seat.voter && node.is_live(**id)).map(|(id, _)| *id);
+    let peers: Vec<String> =
+        voters.filter(|id| node.election().has_other_lease(*id)).map(|id| node_label(node, id)).collect();
+    if peers.is_empty() {
+        return None;
+    }
+
+    let effect = if node.quorum().votes(node.id()) {
+        "such voters ignore each other's votes"
+    } else {
+        "this member's locks follow the shorter lease"
+    };
+    let text = format!(
+        "leases differ: `election.lease` or `election.drift_ppm` has another value on {}, and {effect}; give all \
+         members the same preset and settings",
+        list_peers(&peers)
+    );
+    Some(HealthWarning { peers, ..HealthWarning::new("leader", text) })
+}
+
 /// Returns a warning if this member should trust its disk, but has become a voter without one.
 fn diskless_voter(node: &Node) -> Option<HealthWarning> {
     let lacks_disk = node.extended_config().election.trust_disk && !node.config().election.durable;
@@ -311,6 +340,14 @@ pub fn describe_wait(wait: StartupWait) -> String {
     const REMEDY: &str = "BRUIT_PERSISTENT_VOTERS avoids this wait in a new cluster and after a graceful stop, but not after a crash";
 
     let time = span(wait.remaining);
+    if let Some(former) = wait.former_lease {
+        return format!(
+            "this voter abstains for {time}, because its lease settings were reduced, and locks of the former lease of \
+             {} may still be held",
+            span(former)
+        );
+    }
+
     match wait.reason {
         WaitReason::Abstention => {
             format!(
@@ -329,7 +366,27 @@ pub fn describe_wait(wait: StartupWait) -> String {
 
 /// Explains why the running voters elect no leader, if the cause is known.
 pub fn blocked_election(node: &Node, now: Time) -> Option<String> {
-    unconfirmed_warning(node, now).or_else(|| no_candidates_warning(node))
+    unconfirmed_warning(node, now)
+        .or_else(|| no_candidates_warning(node))
+        .or_else(|| stalled_election(node, now))
+}
+
+/// Returns a warning if a majority of the voters has elected no leader for too long, whatever the cause.
+fn stalled_election(node: &Node, now: Time) -> Option<String> {
+    let stall = span(node.election().stall(now)?);
+    Some(format!(
+        "election stalled: a majority of the voters is up, but has had no leader for {stall}; run `bruit health` on \
+         each voter"
+    ))
+}
+
+/// Returns a warning if the local wall clock is so far ahead that the node ignores it.
+fn ignored_clock(wall_nanos: u64) -> Option<String> {
+    (wall_nanos >= bruit_core::limits::WALL_CLOCK_END).then(|| {
+        "wall clock ignored: this host's clock is past January 2043, so this member's KV writes can lose against \
+         concurrent ones; correct the clock"
+            .to_owned()
+    })
 }
 
 /// Returns a warning if there is no leader while members wait for the confirmation of their rosters.

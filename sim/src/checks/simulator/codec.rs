@@ -62,7 +62,9 @@ mod tests {
     fn malformed_unknown_or_oversized_datagram_is_detected() {
         Fixture::new(2, "CS8").sends(0, b"no datagram").assert_violation("");
         let header = forge::header("fixture", NodeId(1), NodeId(2));
-        Fixture::new(2, "CS8").sends(0, &forge::raw(&header, &[99, 0, 0])).assert_violation("unknown tag 99");
+        Fixture::new(2, "CS8")
+            .sends(0, &forge::raw(&header, &[250, 0, 0]))
+            .assert_violation("unknown tag 250");
         Fixture::new(2, "CS8").sends(0, &[0; 1_401]).assert_violation("above its mtu");
     }
 

@@ -59,13 +59,21 @@ impl Member {
         if prior_use.require_stored(GENERATION, level) || variant == Variant::ResponseFirst {
             self.copy = copy;
         } else {
-            self.slot = prior_use.next_write().map(|(_, bytes)| bytes);
+            self.slot = prior_use
+                .next_write()
+                .map(|(serial, bytes)| (serial, bytes.try_into().expect("there is one origin")))
+                .map(|(_, bytes)| bytes);
         }
         self.known = prior_use.known().level;
     }
 
     fn store_fact(&mut self) {
-        self.slot = self.prior_use().next_write().map(|(_, bytes)| bytes).or(self.slot);
+        self.slot = self
+            .prior_use()
+            .next_write()
+            .map(|(serial, bytes)| (serial, bytes.try_into().expect("there is one origin")))
+            .map(|(_, bytes)| bytes)
+            .or(self.slot);
     }
 
     fn wipe(&mut self) {

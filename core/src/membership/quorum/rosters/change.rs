@@ -35,14 +35,13 @@ impl Rosters {
         let mut roster = self.local.roster.as_ref().unwrap_or(&empty).with_change(change, self.local.me)?;
         roster.leased = self.needs_leases(&roster, peers, cx) || !is_forced && self.has_leases();
         if !is_forced && roster.leased {
-            self.require_safe_change(&roster, token, peers, cx)?;
-            self.require_working_voters(&roster, evidence, peers, cx)?;
+            self.require_safe_change(&roster, evidence, token, peers, cx)?;
         }
 
         let is_founded = is_forced || self.local.roster.is_none();
         let needs_confirmation = needs_confirmation(&roster, peers, cx);
         if is_founded && roster.leased && needs_confirmation {
-            self.require_founders(&roster, peers)?;
+            self.require_founders(&roster, evidence, peers)?;
         }
 
         if roster.rule == Rule::ActiveDomains {
@@ -74,6 +73,8 @@ impl Rosters {
 
         if is_founded {
             self.local.is_confirmed = true;
+        } else if self.has_leases() {
+            self.led_change = self.local.roster_ref.version;
         }
         if is_founded && needs_confirmation {
             self.confirm_founders(peers);
@@ -237,6 +238,7 @@ impl Rosters {
     fn require_safe_change(
         &mut self,
         roster: &Roster,
+        evidence: Evidence,
         token: Option<u64>,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
@@ -260,19 +262,29 @@ impl Rosters {
         self.register_replicas
             .allow_change(current, roster, |id| id == self.local.me || peers.voter_addr(id).is_some())?;
 
+        // The trial starts first, so that it runs while the previous change settles.
+        let current = current.clone();
+        let has_passed_trial = self.try_added_voter(roster, evidence, peers, cx)?;
+
         if self.last_publish_token != token {
             // Skip one version number, because a former leader may have used it for a change that reached no
             // majority.
             self.last_publish_token = token;
             let generation = self.local.generation();
-            self.publish(current.clone(), generation, 2, cx)?;
+            self.publish(current, generation, 2, cx)?;
         }
 
         // Any lease granted by the voters of the previous roster must also have expired.
         let pause = if changed == 0 { Duration::ZERO } else { cx.config.election.grant() };
-        match self.committed_at {
-            Some(since) if since + pause <= cx.now => Ok(()),
-            _ => Err(Rejected::RosterUnsettled),
+        if self.committed_at.is_none_or(|since| cx.now < since + pause) {
+            return Err(Rejected::RosterUnsettled);
+        }
+
+        // Each command has its own rejection that asks the caller to repeat it.
+        match evidence {
+            _ if has_passed_trial => self.require_working_voters(roster, evidence, peers, cx),
+            Evidence::RollCall => Err(Rejected::AwaitingVoters),
+            Evidence::View => Err(Rejected::RosterUnsettled),
         }
     }
 
@@ -281,7 +293,28 @@ impl Rosters {
         let only_leader_changes_roster = cx.config.election.mode == ElectionMode::Lease;
         if self.committed_at.is_none() && only_leader_changes_roster && self.is_held_by_majority(peers) {
             self.committed_at = Some(cx.now);
+            self.committed = self.local.roster_ref.version;
         }
+    }
+
+    /// Returns whether a change that this node has made survives its crash, so that it can be acknowledged.
+    pub(crate) fn is_committed(&self, version: RosterVersion, peers: Peers<'_>) -> bool {
+        if version != self.local.roster_ref.version {
+            return version == self.committed;
+        }
+        if version == self.committed || self.is_held_by_majority(peers) {
+            return true;
+        }
+
+        // Only a leader's change needs a running majority. Any other is as safe as it can be once the running
+        // voters have it.
+        let lacks_roster = |id| {
+            let is_running = id != self.local.me && peers.is_running() && peers.voter_addr(id).is_some();
+            is_running && peers.roster_ref(id).verified_version() != version
+        };
+        self.led_change != version
+            && self.advertised.version == version
+            && !self.local.voters().any(|(id, _)| lacks_roster(id))
     }
 
     /// Whether a majority of the voters has this roster.

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{RosterEvent, Rosters, Timer};
+use super::{Evidence, RosterEvent, Rosters, Timer};
 use crate::api::roster::{Roster, RosterVersion};
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
@@ -86,12 +86,27 @@ impl Rosters {
     }
 
     /// Rejects a first or forced roster whose voters could never be confirmed, because too few are running.
-    pub(super) fn require_founders(&self, roster: &Roster, peers: Peers<'_>) -> Result<(), Rejected> {
+    pub(super) fn require_founders(
+        &self,
+        roster: &Roster,
+        evidence: Evidence,
+        peers: Peers<'_>,
+    ) -> Result<(), Rejected> {
         let me = self.local.me;
-        let running = roster.voters().filter(|(id, _)| *id != me && peers.voter_addr(*id).is_some()).count();
-        let confirmed = running.min(Founders::MAX) + usize::from(roster.is_voter(me));
+        let running = || roster.voters().filter(|(id, _)| *id != me && peers.voter_addr(*id).is_some());
+        let suffice = |others: usize| {
+            is_confirmed_by(
+                others.min(Founders::MAX) + usize::from(roster.is_voter(me)),
+                roster.voters().count(),
+            )
+        };
+        if !suffice(running().count()) {
+            return Err(Rejected::TooFewVoters);
+        }
 
-        if is_confirmed_by(confirmed, roster.voters().count()) { Ok(()) } else { Err(Rejected::TooFewVoters) }
+        // A caller that can wait also gets founders that remain so through a crash.
+        let durable = running().filter(|(id, _)| !peers.supports(*id, Capability::HasUnstoredBoot)).count();
+        if evidence == Evidence::View || suffice(durable) { Ok(()) } else { Err(Rejected::AwaitingVoters) }
     }
 
     /// Confirms a roster that this node has created or forced for the voters' processes that it sees. They
@@ -113,7 +128,9 @@ impl Rosters {
         let ours = self.local.roster_ref;
         let lists_this_process = |(id, theirs): (NodeId, RosterRef)| {
             let has_same_roster = theirs.version == ours.version && ours.is_same_generation(theirs);
-            has_same_roster && peers.supports(id, Capability::HasFoundedCluster) && peers.is_founder_for(id)
+            has_same_roster
+                && peers.supports(id, Capability::HasFoundedCluster)
+                && peers.founders(id).lists(peers.boot())
         };
 
         !self.is_restored
@@ -140,8 +157,11 @@ impl Rosters {
 
         let ours = self.local.roster_ref;
         let is_ours = |theirs: RosterRef| theirs.version == ours.version && ours.is_same_generation(theirs);
-        let is_founder =
-            peers.live_roster_refs().any(|(id, theirs)| is_ours(theirs) && peers.is_founder_for(id));
+        let founders = peers
+            .live_roster_refs()
+            .filter(|(_, theirs)| is_ours(*theirs))
+            .map(|(id, _)| peers.founders(id))
+            .find(|founders| founders.lists(peers.boot()) || self.directory.is_among(founders, ours));
 
         let holders = self.local.voters().map(|(id, _)| id).filter(|id| is_ours(peers.roster_ref(*id)));
         let is_fresh = |id: &NodeId| self.confirmation.answered.contains(id) && peers.has_current_record(*id);
@@ -150,7 +170,9 @@ impl Rosters {
         // The voters also grant leases under a roster from before the cluster had any.
         let has_leases = cx.config.election.mode == ElectionMode::Lease
             || self.local.roster.as_ref().is_some_and(|roster| roster.leased);
-        if !has_leases || is_founder || is_confirmed_by(fresh.len(), self.local.voters().count()) {
+        if !has_leases || founders.is_some() || is_confirmed_by(fresh.len(), self.local.voters().count()) {
+            // Each founder passes the list on, because the author may fail before the others have seen it.
+            self.founders = founders.unwrap_or_default();
             self.local.is_confirmed = true;
             self.confirmation = Confirmation::default();
             self.pending_event.get_or_insert(RosterEvent::External);

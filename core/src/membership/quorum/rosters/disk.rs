@@ -118,7 +118,8 @@ impl Disk {
         }
     }
 
-    fn has_changed(&self, roster_ref: RosterRef) -> bool {
+    /// Whether this roster differs from the one on the disk.
+    pub(crate) fn has_changed(&self, roster_ref: RosterRef) -> bool {
         roster_ref.is_some() && (roster_ref.version, roster_ref.known_generation()) != self.durable
     }
 

@@ -98,7 +98,8 @@ impl LocalMember {
             founders: Founders::default(),
             ended_boot: None,
             capabilities: Capabilities::INITIAL
-                .with(Capability::GrantsLeases, config.election.mode == ElectionMode::Lease),
+                .with(Capability::GrantsLeases, config.election.mode == ElectionMode::Lease)
+                .with(Capability::TrialVotes, config.election.mode == ElectionMode::Lease),
             register_use: UseOfOrigin::default(),
             key_ids: KeyIds::UNSEALED,
             epoch_write_serial: 0,

@@ -129,18 +129,13 @@ impl<'a> Entry<'a> {
         self.has_record().then(|| self.rows.processes(self.head).record)
     }
 
-    fn profile(self) -> Option<Profile<'a>> {
+    pub(in crate::membership::swim) fn profile(self) -> Option<Profile<'a>> {
         self.has_record().then(|| self.rows.profile(self.head))
     }
 
     /// The member's candidacy for elections.
     pub(in crate::membership::swim) fn candidacy(self) -> Option<Candidacy> {
         self.profile().map(Profile::candidacy)
-    }
-
-    /// Whether the member confirms its roster for the process with this boot number (rule E33).
-    pub(in crate::membership::swim) fn lists_founder(self, boot: u64) -> bool {
-        self.profile().is_some_and(|profile| profile.lists_founder(boot))
     }
 
     /// An earlier process of the member that has exited (rule E28).

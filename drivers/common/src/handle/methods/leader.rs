@@ -18,7 +18,9 @@ macro_rules! leader_methods {
         ///
         /// With lease elections, a change of the voters blocks until a majority of the next voters has
         /// responded, so that an undetected crash cannot end the quorum. That takes about one round trip, and
-        /// fails with `AwaitingVoters` after two lease durations.
+        /// fails with `AwaitingVoters` after two lease durations. The call then waits up to as long again for
+        /// a majority to store the change, but succeeds either way. Only [`admin`](Self::admin) reports that
+        /// outcome as unknown.
         ///
         /// On Tokio, prefer the async `change_roster_checked`. Unless the node has a dedicated thread, this
         /// method cannot block there, and relies on the failure detector alone.

@@ -1,6 +1,8 @@
 //! An exhaustive check that lost disks never give two rosters of one generation a majority each (rule E33).
 //!
-//! - Any member creates or forces any roster, and confirms the processes that run at that moment.
+//! - Any member creates or forces any roster, and confirms the directories that are in use at that moment.
+//!   A restart therefore changes nothing.
+//! - A wipe loses a whole directory. Damage loses only its roster, and leaves its identity on the disk.
 //! - A leader changes one voter, once a confirmed majority has the previous roster (rule E2).
 //! - A member adopts any later roster, and after a wipe any roster, because stale members may still have it.
 
@@ -16,8 +18,10 @@ enum Rule {
     NoConfirmation,
     /// Half of the voters suffice, which would let one of two voters lose its disk.
     Half,
-    /// The author of a roster confirms members instead of processes.
+    /// The author of a roster confirms members instead of directories.
     FoundersSurviveWipes,
+    /// A directory keeps its identity although it has lost a roster.
+    FoundersSurviveDamage,
     /// A confirmation remains valid after a forced roster.
     AcrossGenerations,
 }
@@ -27,7 +31,7 @@ enum Rule {
 struct Member {
     /// One bit for each roster in which the member is a voter.
     votes_in: u8,
-    /// One bit for each roster whose author has confirmed this process.
+    /// One bit for each roster whose author has confirmed this directory.
     founder_of: u8,
     /// The confirmed roster. An unconfirmed roster has no effect, so it is not modelled.
     roster: Option<u8>,
@@ -122,11 +126,16 @@ impl World {
             }
 
             if self.wipes_left > 0 {
-                let founder_of = if rule == Rule::FoundersSurviveWipes { member.founder_of } else { 0 };
-                let mut next = self.clone();
-                next.members[index] = Member { roster: None, founder_of, ..member };
-                next.wipes_left -= 1;
-                successors.push(next);
+                let survives_wipe = rule == Rule::FoundersSurviveWipes;
+                let survives_damage = member.roster.is_none() || rule == Rule::FoundersSurviveDamage;
+
+                for keeps_identity in [survives_wipe, survives_damage] {
+                    let founder_of = if keeps_identity { member.founder_of } else { 0 };
+                    let mut next = self.clone();
+                    next.members[index] = Member { roster: None, founder_of, ..member };
+                    next.wipes_left -= 1;
+                    successors.push(next);
+                }
             }
         }
         successors
@@ -164,7 +173,13 @@ fn confirmation_prevents_a_second_leader() {
 #[test]
 #[ignore = "deep"]
 fn weaker_rules_allow_a_second_leader() {
-    for rule in [Rule::NoConfirmation, Rule::Half, Rule::FoundersSurviveWipes, Rule::AcrossGenerations] {
+    for rule in [
+        Rule::NoConfirmation,
+        Rule::Half,
+        Rule::FoundersSurviveWipes,
+        Rule::FoundersSurviveDamage,
+        Rule::AcrossGenerations,
+    ] {
         assert!(find_two_leaders(3, 4, 2, rule).is_some(), "{rule:?}");
     }
 }

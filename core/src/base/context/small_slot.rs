@@ -1,0 +1,80 @@
+//! The writes of a slot whose few bytes rarely change, and must be durable before a later step.
+
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::Ctx;
+use crate::api::boot::Boot;
+use crate::base::id::Slot;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum State {
+    Durable,
+    Due,
+    Writing,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct SmallSlot {
+    slot: Slot,
+    /// The content that the slot should have. Empty if there has never been one.
+    bytes: Vec<u8>,
+    state: State,
+    /// The serial number of the latest write.
+    serial: u64,
+    /// Whether the driver restores this slot. Otherwise it may never confirm a write, so nothing waits for one.
+    is_supported: bool,
+}
+
+impl SmallSlot {
+    pub(crate) fn restore(slot: Slot, boot: &Boot) -> Self {
+        let bytes = boot.slot(slot);
+        Self {
+            slot,
+            bytes: bytes.unwrap_or_default().to_vec(),
+            state: State::Durable,
+            serial: 0,
+            is_supported: bytes.is_some(),
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// Whether a step that depends on the content must still wait.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.is_supported && self.state != State::Durable
+    }
+
+    /// Starts a write, unless an earlier one has the same content.
+    pub(crate) fn write(&mut self, bytes: &[u8], cx: &mut Ctx<'_>) {
+        if self.state == State::Due || self.bytes != bytes {
+            self.bytes = bytes.to_vec();
+            self.state = State::Writing;
+            self.serial += 1;
+            cx.out.store(self.slot, self.serial, bytes);
+        }
+    }
+
+    /// Makes the next call of [`write`](Self::write) reach the disk, unless a write is already in flight.
+    pub(crate) fn require_write(&mut self) {
+        if self.state == State::Durable {
+            self.state = State::Due;
+        }
+    }
+
+    pub(crate) fn on_stored(&mut self, serial: u64) {
+        if self.state == State::Writing && serial == self.serial {
+            self.state = State::Durable;
+        }
+    }
+
+    /// Repeats the write in flight, because a process that resumes from a snapshot gets no confirmation of it.
+    pub(crate) fn on_seed(&mut self) {
+        if self.state == State::Writing {
+            self.state = State::Due;
+        }
+    }
+}

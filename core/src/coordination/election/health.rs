@@ -1,0 +1,56 @@
+//! The states in which an election fails although the voters are up. Nothing here affects a vote.
+
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::time::Time;
+
+/// A voter counts as ignored once the leader has not used its votes for this many leases. A few lost votes, or the
+/// fetch of a new roster, take less.
+const IGNORED_AFTER_LEASES: u32 = 2;
+
+/// An election counts as stalled after this many leases, which is twice the time of a slow failover.
+const STALLED_AFTER_LEASES: u32 = 3;
+
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Health {
+    /// The first and the last of the latest renewals, if none of them has shown that this voter's votes count.
+    uncounted: Option<(Time, Time)>,
+    /// Since when a majority of the voters has been up without a leader.
+    vacant_since: Option<Time>,
+    /// The end of the longest wait that another voter has announced.
+    announced_until: Time,
+}
+
+impl Health {
+    pub(super) const fn on_counted_renewal(&mut self) {
+        self.uncounted = None;
+    }
+
+    pub(super) fn on_uncounted_renewal(&mut self, lease: Duration, now: Time) {
+        let recent = self.uncounted.filter(|(_, last)| now < *last + lease);
+        self.uncounted = Some((recent.map_or(now, |(first, _)| first), now));
+    }
+
+    pub(super) fn is_ignored(&self, lease: Duration, now: Time) -> bool {
+        self.uncounted.is_some_and(|(first, last)| {
+            now < last + lease && last.since(first) >= lease * IGNORED_AFTER_LEASES
+        })
+    }
+
+    pub(super) fn set_vacant(&mut self, is_vacant: bool, now: Time) {
+        self.vacant_since = is_vacant.then(|| self.vacant_since.unwrap_or(now));
+    }
+
+    pub(super) fn on_wait_announced(&mut self, until: Time) {
+        self.announced_until = self.announced_until.max(until);
+    }
+
+    /// Returns how long there has been no leader, if the announced waits do not explain that.
+    pub(super) fn stall(&self, abstains_until: Time, lease: Duration, now: Time) -> Option<Duration> {
+        let since = self.vacant_since?;
+        let unexplained = now.since(since.max(abstains_until).max(self.announced_until));
+        (unexplained >= lease * STALLED_AFTER_LEASES).then(|| now.since(since))
+    }
+}

@@ -1,0 +1,127 @@
+//! The contents of `lease.slot`: the lease under which this member votes (rule E3). A trial vote is a write of the
+//! same slot, because that tests the disk and promises nothing (rule E32).
+
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::Election;
+use crate::api::boot::Boot;
+use crate::base::id::{NodeId, Slot};
+use crate::base::time::nanos;
+use crate::config::{ElectionConfig, ElectionMode};
+use crate::context::{Ctx, SmallSlot};
+use crate::error::ConfigError;
+use crate::reconcile::Peer;
+use crate::swim::{Attempt, Peers};
+use crate::wire::{Reader, TrialVote};
+
+/// How many former leases a voter abstains after a reduction. A lease that it has granted lasts for one, and a lock
+/// of that lease is reserved for four more.
+pub(super) const FORMER_LEASES: u32 = 5;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct StoredLease {
+    pub(super) slot: SmallSlot,
+    /// The settings of an earlier process, while their locks may outlast the waits of the current settings. The
+    /// slot keeps them until then, so that another restart waits again.
+    pub(super) former: Option<ElectionConfig>,
+    trial: Option<Trial>,
+}
+
+/// The latest request for a trial vote.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Trial {
+    leader: NodeId,
+    ticket: u64,
+    is_answered: bool,
+    is_forwarded: bool,
+}
+
+impl StoredLease {
+    pub(super) fn restore(boot: &Boot, settings: &ElectionConfig) -> Result<Self, ConfigError> {
+        let slot = SmallSlot::restore(Slot::Lease, boot);
+        let stored = if slot.bytes().is_empty() {
+            // Earlier releases store no lease. They have no preset `fast` either, so its lease is probably new.
+            let may_have_voted = boot.slot(Slot::Roster).is_some();
+            (may_have_voted && settings.lease == ElectionConfig::FAST_LEASE).then(ElectionConfig::standard)
+        } else {
+            Some(decode(slot.bytes()).ok_or(ConfigError::Restored { slot: Slot::Lease })?)
+        };
+
+        let former =
+            stored.filter(|stored| settings.lease < stored.lease || settings.drift_ppm < stored.drift_ppm);
+        Ok(Self { slot, former, trial: None })
+    }
+
+    /// Returns how long this voter abstains after it has taken its id.
+    pub(super) fn abstention(&self, settings: &ElectionConfig) -> Duration {
+        let former = self.former.as_ref().map_or(Duration::ZERO, |former| former.grant() * FORMER_LEASES);
+        former.max(settings.grant())
+    }
+
+    /// Whether a restart would know of a vote under these settings.
+    pub(super) fn covers(&self, settings: &ElectionConfig) -> bool {
+        !self.slot.is_pending() && self.slot.bytes() == encode(settings)
+    }
+}
+
+impl Election {
+    /// Stores the lease as soon as no former one matters, and casts a trial vote that has waited for this.
+    pub(crate) fn store_lease(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let settings = &cx.config.election;
+        if settings.mode != ElectionMode::Lease || !peers.is_running() {
+            return;
+        }
+
+        let abstains = cx.now < self.acceptor.abstains_until;
+        let StoredLease { slot, former, trial } = &mut self.stored_lease;
+        if !abstains || former.is_none() {
+            *former = None;
+            slot.write(&encode(settings), cx);
+        }
+
+        let awaits_disk = settings.durable && slot.is_pending();
+        if let Some(trial) = trial.as_mut().filter(|trial| !trial.is_answered && !abstains && !awaits_disk)
+            && let Some(addr) = peers.live_addr(trial.leader)
+        {
+            trial.is_answered = true;
+            let vote = TrialVote { ticket: trial.ticket }.into();
+            let attempt = Attempt::retry_if(trial.is_forwarded);
+            peers.send(Peer { id: trial.leader, addr }, &vote, attempt, &mut self.rng, cx);
+        }
+    }
+
+    /// Starts a trial vote. A repeated request needs no further write.
+    pub(crate) fn on_trial_asked(&mut self, leader: NodeId, ticket: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if !self.electorate.has(leader) {
+            return;
+        }
+
+        // The leader also forwards each request that it repeats, because the direct link may be broken.
+        let is_repeated = self.stored_lease.trial.is_some_and(|trial| trial.ticket == ticket);
+        if !is_repeated && cx.config.election.durable {
+            self.stored_lease.slot.require_write();
+        }
+        self.stored_lease.trial =
+            Some(Trial { leader, ticket, is_answered: false, is_forwarded: is_repeated });
+        self.store_lease(peers, cx);
+    }
+}
+
+fn encode(settings: &ElectionConfig) -> [u8; 12] {
+    let mut bytes = [0; 12];
+    bytes[..8].copy_from_slice(&nanos(settings.lease).to_le_bytes());
+    bytes[8..].copy_from_slice(&settings.drift_ppm.to_le_bytes());
+    bytes
+}
+
+/// Decodes the slot. Later releases may append fields.
+fn decode(bytes: &[u8]) -> Option<ElectionConfig> {
+    let mut reader = Reader::new(bytes);
+    let lease = Duration::from_nanos(reader.u64().ok()?);
+    let drift_ppm = reader.u32().ok()?;
+
+    let settings = ElectionConfig { lease, drift_ppm, patience: lease, ..ElectionConfig::standard() };
+    settings.validate(Duration::ZERO).is_ok().then_some(settings)
+}
