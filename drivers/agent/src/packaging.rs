@@ -100,6 +100,15 @@ fn kubernetes_voters_are_the_pods_of_the_stateful_set() {
 }
 
 #[test]
+fn kubernetes_seed_name_lists_every_member() {
+    let label = field(object(MANIFEST, "Service"), "selector: ").trim_matches(['{', '}', ' ']);
+    for member in [object(MANIFEST, "StatefulSet"), object(MANIFEST, "Deployment"), LIBRARY_MANIFEST] {
+        let labels = field(member, "labels: ").trim_matches(['{', '}', ' ']);
+        assert!(labels.split(", ").any(|other| other == label), "{labels}");
+    }
+}
+
+#[test]
 fn kubernetes_voters_start_together_and_stop_only_within_their_budget() {
     let voters = object(MANIFEST, "StatefulSet");
     assert_eq!(field(voters, "podManagementPolicy: "), "Parallel");

@@ -1,4 +1,4 @@
-# Three voters in a StatefulSet, and any number of other members in a Deployment. All pods find the voters through
+# Three voters in a StatefulSet, and any number of other members in a Deployment. All pods find each other through
 # the DNS name of the headless service. The sidecar needs Kubernetes 1.29 or later.
 #
 # Build the image as ../Dockerfile shows. Load it into your cluster, or push it to your registry and change `image`.
@@ -18,7 +18,10 @@ spec:
   clusterIP: None
   # A pod is ready only after it has joined, so DNS must also list pods that are not ready yet.
   publishNotReadyAddresses: true
-  selector: { app: bruit }
+  # Give every member's pod this label. Voters that have lost their volumes then find the members that remember the
+  # registers, and do not start them empty. If running pods lack the label, add it before you apply this file:
+  #   kubectl label pods -l 'app in (bruit,bruit-worker,ledger)' bruit-cluster=shop
+  selector: { bruit-cluster: shop }
   ports:
     - { name: gossip, port: 7946, protocol: UDP }
 ---
@@ -43,12 +46,12 @@ spec:
     matchLabels: { app: bruit }
   template:
     metadata:
-      labels: { app: bruit }
+      labels: { app: bruit, bruit-cluster: shop }
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7980" }
     spec:
       # The agent would mistake the injected service variables for its own options.
       enableServiceLinks: false
-      # Jobs under a lock get up to one lease to stop (15 s with the preset wan), and the leave follows.
+      # Jobs under a lock get one lease to stop (5 s), or up to four if their client hangs. The leave follows.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -145,7 +148,7 @@ spec:
     matchLabels: { app: bruit-worker }
   template:
     metadata:
-      labels: { app: bruit-worker }
+      labels: { app: bruit-worker, bruit-cluster: shop }
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7980" }
     spec:
       enableServiceLinks: false
@@ -169,7 +172,7 @@ spec:
             - { name: BRUIT_JOIN, value: "bruit-members:7946" }
             - { name: BRUIT_VOTERS, value: "bruit-0,bruit-1,bruit-2" }
             - { name: BRUIT_PERSISTENT_VOTERS, value: "true" }
-            # With this directory, a restarted container frees the locks of its predecessor within seconds.
+            # With this directory, a restarted container frees the locks of supervised jobs within seconds.
             - { name: BRUIT_STATE, value: /var/lib/bruit/state }
             - { name: BRUIT_CONTROL, value: /run/bruit/agent.sock }
             # The fsGroup, to which all containers of the pod belong.

@@ -10,7 +10,8 @@ spec:
     matchLabels: { app: ledger }
   template:
     metadata:
-      labels: { app: ledger }
+      # The second label adds the pod to the DNS name in BRUIT_JOIN.
+      labels: { app: ledger, bruit-cluster: shop }
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "8080" }
     spec:
       enableServiceLinks: false

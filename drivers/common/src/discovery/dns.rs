@@ -2,8 +2,9 @@
 //!
 //! A name is resolved again every [`RESOLVE_INTERVAL`], because its addresses may change. A failed lookup
 //! keeps the previous addresses, and is retried with exponential backoff from one second up to that interval.
-//! The backoff also applies while no member responds at any resolved address. A node that loses its last peer
-//! resolves all names within ten seconds (rule D16).
+//! The backoff also applies while no member responds at any resolved address (rule D16), and with a lower limit
+//! while the node has no quorum. Voters that return without their disks must soon meet a member that remembers the
+//! cluster, or they found another one.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,6 +14,9 @@ use bruit_core::Time;
 
 /// The interval at which a successfully resolved DNS name is resolved again.
 pub const RESOLVE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The longest interval without a quorum. It is well below the start-up wait of voters that are not persistent.
+const NO_QUORUM_INTERVAL: Duration = Duration::from_secs(4);
 
 /// The maximum number of addresses kept for one name. The node tries a subset at a time.
 const ADDRESSES_MAX: usize = 4_096;
@@ -24,13 +28,27 @@ struct Entry {
     failures: u32,
     /// Whether the last lookup had a definite result, which includes "no such name".
     answered: bool,
-    /// The number of consecutive successful lookups during which this node had no peer.
+    /// The number of consecutive successful lookups during which this node had no peer or no quorum.
     isolated_lookups: u32,
 }
 
-/// Returns the delay before the next lookup, after `tries` consecutive lookups that found no peer.
-fn backoff(tries: u32) -> Duration {
-    Duration::from_secs(1 << tries.min(6)).min(RESOLVE_INTERVAL)
+/// Which members the node reaches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Connectivity {
+    /// The node has a peer, and a quorum if there is a roster.
+    Connected,
+    /// No member has responded at any address.
+    Alone,
+    /// The node has a roster, but does not see a majority of its voters.
+    NoQuorum,
+}
+
+impl Connectivity {
+    /// Returns the delay before the next lookup, after `tries` consecutive lookups that did not help.
+    fn backoff(self, tries: u32) -> Duration {
+        let max = if self == Self::NoQuorum { NO_QUORUM_INTERVAL } else { RESOLVE_INTERVAL };
+        Duration::from_secs(1 << tries.min(6)).min(max)
+    }
 }
 
 /// Returns whether a lookup error means that the name has no address, as opposed to a DNS outage. It matches
@@ -73,23 +91,27 @@ impl DnsCache {
         self.entries.iter().filter(|(_, entry)| entry.due <= now).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Schedules an immediate lookup of each name that is not backing off. An isolated node needs this,
-    /// because all other members may have changed their addresses.
-    pub(crate) fn refresh_now(&mut self, now: Time) {
-        let healthy =
-            self.entries.values_mut().filter(|entry| entry.failures == 0 && entry.isolated_lookups == 0);
-        for entry in healthy {
-            entry.due = entry.due.min(now);
+    /// Advances the lookups of a node that is missing members, because they may have changed their addresses. A
+    /// name that is not backing off is due immediately.
+    pub(crate) fn adapt_to(&mut self, connectivity: Connectivity, now: Time) {
+        if connectivity == Connectivity::Connected {
+            return;
+        }
+
+        for entry in self.entries.values_mut() {
+            let tries = entry.failures.max(entry.isolated_lookups);
+            let delay = if tries == 0 { Duration::ZERO } else { connectivity.backoff(tries) };
+            entry.due = entry.due.min(now + delay);
         }
     }
 
-    /// Records the result of a lookup. `is_alone` means that no member has responded at any address. Returns
-    /// the error to report, unless the previous lookup of this name failed too.
+    /// Records the result of a lookup. Returns the error to report, unless the previous lookup of this name failed
+    /// too.
     pub(crate) fn on_result(
         &mut self,
         name: &str,
         answer: Result<Vec<SocketAddr>, String>,
-        is_alone: bool,
+        connectivity: Connectivity,
         now: Time,
     ) -> Option<String> {
         let entry = self.entries.get_mut(name)?;
@@ -99,16 +121,16 @@ impl DnsCache {
                 addrs.dedup();
                 addrs.truncate(ADDRESSES_MAX);
 
-                let (delay, isolated_lookups) = if is_alone {
-                    (backoff(entry.isolated_lookups + 1), entry.isolated_lookups + 1)
-                } else {
+                let (delay, isolated_lookups) = if connectivity == Connectivity::Connected {
                     (RESOLVE_INTERVAL, 0)
+                } else {
+                    (connectivity.backoff(entry.isolated_lookups + 1), entry.isolated_lookups + 1)
                 };
                 *entry = Entry { addrs, due: now + delay, failures: 0, answered: true, isolated_lookups };
                 None
             }
             Err(error) => {
-                entry.due = now + backoff(entry.failures);
+                entry.due = now + connectivity.backoff(entry.failures);
                 entry.failures += 1;
                 entry.answered = is_not_found(&error);
                 (entry.failures == 1).then_some(error)
@@ -129,6 +151,7 @@ impl DnsCache {
 
 #[cfg(test)]
 mod tests {
+    use super::Connectivity::{Alone, Connected, NoQuorum};
     use super::*;
 
     #[test]
@@ -136,7 +159,7 @@ mod tests {
         let mut names = DnsCache::default();
         names.set(["a:1", "b:1"].into_iter());
         let mut answer = |name, answer: Result<_, &str>| {
-            names.on_result(name, answer.map_err(str::to_owned), true, Time::ZERO);
+            names.on_result(name, answer.map_err(str::to_owned), Alone, Time::ZERO);
             names.have_answered()
         };
 
@@ -151,14 +174,14 @@ mod tests {
         let mut names = DnsCache::default();
         let at = |seconds| Time::ZERO + Duration::from_secs(seconds);
         names.set(["a:1"].into_iter());
-        names.on_result("a:1", Ok(vec![]), false, at(0));
+        names.on_result("a:1", Ok(vec![]), Connected, at(0));
         assert!(names.due(at(30)).is_empty());
 
-        names.refresh_now(at(30));
+        names.adapt_to(Alone, at(30));
         assert_eq!(names.due(at(30)), ["a:1"]);
 
-        names.on_result("a:1", Ok(vec![]), true, at(30));
-        names.refresh_now(at(31));
+        names.on_result("a:1", Ok(vec![]), Alone, at(30));
+        names.adapt_to(Alone, at(31));
         assert!(names.due(at(31)).is_empty(), "the backoff still applies");
         assert_eq!(names.due(at(32)), ["a:1"]);
     }
@@ -170,16 +193,19 @@ mod tests {
         let second = Time::from_secs;
         assert_eq!(names.due(second(0)), ["a:1"]);
 
-        assert!(names.on_result("a:1", Err("no".to_owned()), false, second(0)).is_some());
+        assert!(names.on_result("a:1", Err("no".to_owned()), Connected, second(0)).is_some());
         assert_eq!(names.next_due(), Some(second(1)));
-        assert!(names.on_result("a:1", Err("no".to_owned()), false, second(1)).is_none(), "reported once");
+        assert!(
+            names.on_result("a:1", Err("no".to_owned()), Connected, second(1)).is_none(),
+            "reported once"
+        );
         assert_eq!(names.next_due(), Some(second(3)));
 
         let addr = "10.0.0.1:1".parse().expect("an address");
-        names.on_result("a:1", Ok(vec![addr]), false, second(3));
+        names.on_result("a:1", Ok(vec![addr]), Connected, second(3));
         assert_eq!(names.next_due(), Some(second(63)));
 
-        assert!(names.on_result("a:1", Err("no".to_owned()), false, second(63)).is_some());
+        assert!(names.on_result("a:1", Err("no".to_owned()), Connected, second(63)).is_some());
         assert_eq!(names.iter().collect::<Vec<_>>(), [("a:1", [addr].as_slice())], "the last answer stays");
 
         names.set(["a:1", "b:2"].into_iter());
@@ -193,13 +219,36 @@ mod tests {
 
         let mut now = Time::ZERO;
         let mut delays = Vec::new();
-        for is_alone in [true, true, true, true, true, true, false, true] {
-            names.on_result("a:1", Ok(vec![]), is_alone, now);
+        for connectivity in [Alone, Alone, Alone, Alone, Alone, Alone, Connected, Alone] {
+            names.on_result("a:1", Ok(vec![]), connectivity, now);
             let due = names.next_due().expect("a lookup is scheduled");
             delays.push(due.since(now).as_secs());
             now = due;
         }
 
         assert_eq!(delays, [2, 4, 8, 16, 32, 60, 60, 2]);
+    }
+
+    #[test]
+    fn lookups_stay_frequent_without_a_quorum_whatever_their_history() {
+        for answer in [Ok(vec![]), Err("no".to_owned())] {
+            for before in [Connected, Alone] {
+                let mut names = DnsCache::default();
+                names.set(["a:1"].into_iter());
+                for _ in 0..10 {
+                    names.on_result("a:1", answer.clone(), before, Time::ZERO);
+                }
+
+                let mut now = Time::ZERO;
+                names.adapt_to(NoQuorum, now);
+                for _ in 0..10 {
+                    now = now + NO_QUORUM_INTERVAL;
+                    assert_eq!(names.due(now), ["a:1"]);
+                    names.on_result("a:1", answer.clone(), NoQuorum, now);
+                    names.adapt_to(NoQuorum, now);
+                    assert!(names.due(now).is_empty());
+                }
+            }
+        }
     }
 }

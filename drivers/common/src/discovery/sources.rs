@@ -16,7 +16,7 @@ use crate::base::clock::Clock;
 use crate::base::path::anchored;
 use crate::base::seed::{self, Seed};
 use crate::base::trouble::Trouble;
-use crate::discovery::dns::DnsCache;
+use crate::discovery::dns::{Connectivity, DnsCache};
 use crate::discovery::peers_file::PeersFile;
 
 /// The interval at which the peers file is checked for changes.
@@ -24,8 +24,8 @@ const FILE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest that the resolver thread sleeps. After the host resumes from suspension, the thread wakes
 /// within this time.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
-/// The interval at which the thread checks whether the node is isolated and needs fresh addresses.
-const ISOLATION_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval at which the thread checks whether the node is missing members and needs fresh addresses.
+const ISOLATION_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The maximum number of concurrent lookups.
 const CONCURRENT_LOOKUPS_MAX: usize = 16;
 
@@ -92,13 +92,13 @@ impl Sources {
     /// # Errors
     /// The thread could not be started.
     pub fn start(peers_file: Option<PathBuf>, feed: impl FnMut(Feed) + Send + 'static) -> io::Result<Self> {
-        Self::start_with_isolation_check(peers_file, || false, feed)
+        Self::start_with_isolation_check(peers_file, || Connectivity::Connected, feed)
     }
 
-    /// Starts the thread. Names are resolved more often while `is_alone` reports that no member responds.
+    /// Starts the thread. Names are resolved more often while the node has no peer or no quorum.
     pub(crate) fn start_with_isolation_check(
         peers_file: Option<PathBuf>,
-        is_alone: impl Fn() -> bool + Send + 'static,
+        connectivity: impl Fn() -> Connectivity + Send + 'static,
         feed: impl FnMut(Feed) + Send + 'static,
     ) -> io::Result<Self> {
         let shared = Arc::new(Shared::default());
@@ -108,7 +108,7 @@ impl Sources {
             names: DnsCache::default(),
             file: peers_file.map(|path| PeersFile::new(anchored(&path))),
             published: Vec::new(),
-            is_alone,
+            connectivity,
             feed,
         };
 
@@ -171,11 +171,11 @@ struct Worker<A, F> {
     names: DnsCache,
     file: Option<PeersFile>,
     published: Vec<SocketAddr>,
-    is_alone: A,
+    connectivity: A,
     feed: F,
 }
 
-impl<A: Fn() -> bool, F: FnMut(Feed)> Worker<A, F> {
+impl<A: Fn() -> Connectivity, F: FnMut(Feed)> Worker<A, F> {
     fn run(mut self) {
         while !self.shared.lock().stop {
             self.read_file();
@@ -207,8 +207,8 @@ impl<A: Fn() -> bool, F: FnMut(Feed)> Worker<A, F> {
     /// Resolves the names that are due. The lookups run concurrently, because any of them may take many
     /// seconds.
     fn look_up(&mut self) {
-        if self.names.next_due().is_some() && (self.is_alone)() {
-            self.names.refresh_now(self.clock.now());
+        if self.names.next_due().is_some() {
+            self.names.adapt_to((self.connectivity)(), self.clock.now());
         }
 
         for names in self.names.due(self.clock.now()).chunks(CONCURRENT_LOOKUPS_MAX) {
@@ -220,8 +220,8 @@ impl<A: Fn() -> bool, F: FnMut(Feed)> Worker<A, F> {
 
             for (name, result) in results {
                 let result = result.map_err(|error| error.to_string());
-                let is_alone = (self.is_alone)();
-                if let Some(error) = self.names.on_result(&name, result, is_alone, self.clock.now()) {
+                let connectivity = (self.connectivity)();
+                if let Some(error) = self.names.on_result(&name, result, connectivity, self.clock.now()) {
                     (self.feed)(Feed::Trouble(Trouble::Unresolved { name, error }));
                 }
 

@@ -5,11 +5,13 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use bruit_core::quorum::QuorumState;
 use bruit_core::{Command, Outbox};
 
 use super::{Shared, WakeUp, lock};
 use crate::base::seed::Seed;
 use crate::base::trouble::Trouble;
+use crate::discovery::dns::Connectivity;
 use crate::discovery::sources::{Feed, Source, Sources};
 use crate::driver::Driver;
 use crate::error::JoinError;
@@ -81,8 +83,9 @@ impl<W: WakeUp> Shared<W> {
         if sources.is_none() {
             let weak = Arc::downgrade(self);
             let for_feed = Arc::downgrade(self);
-            let is_alone = move || weak.upgrade().is_some_and(|shared| shared.is_alone());
-            let started = Sources::start_with_isolation_check(peers_file, is_alone, move |feed| {
+            let connectivity =
+                move || weak.upgrade().map_or(Connectivity::Connected, |shared| shared.connectivity());
+            let started = Sources::start_with_isolation_check(peers_file, connectivity, move |feed| {
                 if let Some(shared) = for_feed.upgrade() {
                     shared.on_resolver_event(feed);
                 }
@@ -101,10 +104,16 @@ impl<W: WakeUp> Shared<W> {
         self.with_resolver(Sources::shown).unwrap_or_default()
     }
 
-    /// Returns whether the node has not joined yet, or has no live peer.
-    fn is_alone(&self) -> bool {
+    fn connectivity(&self) -> Connectivity {
         let driver = self.lock();
-        !driver.node().is_joined() || driver.node().member_count() <= 1
+        let node = driver.node();
+        if node.quorum().roster().is_some() && node.quorum().quorum_state() != QuorumState::Up {
+            Connectivity::NoQuorum
+        } else if !node.is_joined() || node.member_count() <= 1 {
+            Connectivity::Alone
+        } else {
+            Connectivity::Connected
+        }
     }
 
     fn on_resolver_event(&self, feed: Feed) {
