@@ -221,6 +221,17 @@ impl Driver {
         Ok(())
     }
 
+    /// Keeps the next process on this state directory from declaring this one ended, so that the locks of this
+    /// process stay reserved until they expire. A leave still ends them.
+    ///
+    /// The agent calls this before it passes the deadline of a lock to another process. The call does not wait for
+    /// the disk. It returns whether it has taken effect, and may be repeated until then.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reserve_locks_after_exit(&self) -> bool {
+        !self.is_stopped() && self.store.as_ref().is_none_or(Store::withdraw_note)
+    }
+
     /// Returns the slots (units of persistent state, one file each) whose latest write to the state directory
     /// has failed.
     #[must_use]

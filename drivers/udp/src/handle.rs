@@ -437,6 +437,13 @@ impl Bruit {
     bruit_driver::reader_methods!(@notices);
     bruit_driver::handle_methods!(@node);
 
+    /// Calls [`Driver::reserve_locks_after_exit`]. Only for the agent.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reserve_locks_after_exit(&self) -> bool {
+        self.shared.lock().reserve_locks_after_exit()
+    }
+
     /// Measures the round-trip time to a node, with up to three attempts 100 ms apart. Returns `None` if the
     /// node does not respond.
     ///

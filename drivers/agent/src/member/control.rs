@@ -25,6 +25,9 @@ use capacity::Capacity;
 pub(crate) use capacity::{CALLERS_MAX, SUBSCRIPTIONS_MAX};
 pub(crate) use group::SocketGroup;
 
+/// How long an exiting agent waits for the removal of its socket file.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A callback that hands a connection back to the server, which then reads the next request.
 pub(crate) type Resume = Box<dyn FnOnce(Connection) + Send>;
 
@@ -98,7 +101,12 @@ impl Control {
 
 impl Drop for Control {
     fn drop(&mut self) {
-        let _ = fs::remove_file(&self.path);
+        // Use a thread, because the socket may be on a hung disk. The next agent replaces a stale socket.
+        let path = self.path.clone();
+        let (done, removed) = mpsc::channel();
+        let remove = move || drop(done.send(fs::remove_file(path)));
+        let _ = thread::Builder::new().name("bruit-unlink".to_owned()).spawn(remove);
+        let _ = removed.recv_timeout(REMOVAL_TIMEOUT);
     }
 }
 

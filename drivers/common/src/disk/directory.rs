@@ -16,6 +16,7 @@ pub(crate) const LOCK_FILE: &str = "lock";
 #[derive(Debug)]
 pub(crate) struct DirLock {
     file: File,
+    #[cfg_attr(not(unix), expect(dead_code, reason = "only Unix processes fork"))]
     process: u32,
 }
 
@@ -25,7 +26,8 @@ impl DirLock {
     }
 
     /// Returns false in a forked child, which shares the lock with its parent.
-    pub(crate) fn belongs_to_this_process(&self) -> bool {
+    #[cfg(unix)]
+    fn belongs_to_this_process(&self) -> bool {
         self.process == std::process::id()
     }
 
@@ -47,6 +49,10 @@ impl DirLock {
         file.set_len(0)?;
         file.rewind()?;
         file.write_all(text.as_bytes())
+    }
+
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        self.file.sync_data()
     }
 
     /// Returns whether a change of the locked file shows in the lock file of `dir`. Unlike a comparison of inodes,

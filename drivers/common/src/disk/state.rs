@@ -12,7 +12,6 @@
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
 use bruit_core::state_file::{self, Damage};
@@ -22,7 +21,7 @@ use crc::{CRC_32_ISCSI, Crc};
 use crate::base::path::anchored;
 use crate::disk::directory::{create_private_dir, try_lock};
 use file_system::{FileSystem, Os};
-use locks::HeldLocks;
+use locks::{HeldLocks, NoteStatus};
 use register_repair::Repair;
 
 mod archive_names;
@@ -209,8 +208,7 @@ pub struct StateDir {
     register_repair: Repair,
     fs: Arc<dyn FileSystem>,
     locks: Mutex<HeldLocks>,
-    /// The current boot number of the node, for the note in the lock file.
-    boot: AtomicU64,
+    note: NoteStatus,
 }
 
 impl StateDir {
@@ -241,7 +239,7 @@ impl StateDir {
             register_repair: Repair::default(),
             fs,
             locks: Mutex::new(HeldLocks::new(lock)),
-            boot: AtomicU64::new(0),
+            note: NoteStatus::default(),
         })
     }
 

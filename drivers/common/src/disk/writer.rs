@@ -76,6 +76,12 @@ impl Queues {
     const fn of(&self, lane: Lane) -> &Queue {
         &self.0[lane as usize]
     }
+
+    fn request_file_check(&self) {
+        for queue in &self.0 {
+            queue.request_file_check();
+        }
+    }
 }
 
 type OnResult = dyn FnMut(Slot, u64, Result<(), StateError>) + Send;
@@ -117,6 +123,11 @@ impl Writer {
         {
             self.report(Slot::RegistersLog, INTERNAL_SERIAL, Err(error));
         }
+
+        // The last thread closes the directory, so that a hung disk cannot block the thread that stops the node.
+        if let Some(dir) = Arc::into_inner(self.dir) {
+            dir.close();
+        }
     }
 
     fn pending(&self) -> MutexGuard<'_, PendingWrites> {
@@ -127,8 +138,9 @@ impl Writer {
         self.on_result.lock().unwrap_or_else(PoisonError::into_inner)(slot, serial, result);
     }
 
-    /// Rewrites deleted files. If that keeps failing, only the first error is reported.
+    /// Updates the lock file, and rewrites deleted files. If that keeps failing, only the first error is reported.
     fn check_files(&mut self) {
+        let withdrawal = self.dir.withdraw_note_if_due();
         let result = self.dir.ensure_locked().and_then(|()| {
             let log = self.registers.as_mut().map_or(Ok(()), |writer| writer.rewrite_missing(&self.dir));
             match self.dir.rewrite_missing(&mut self.written) {
@@ -136,6 +148,7 @@ impl Writer {
                 slots => slots.and(log),
             }
         });
+        let result = result.and(withdrawal);
 
         let were_removed = matches!(result, Err(StateError::Removed { .. }));
         let mut failures = self.unwritten.lock();
@@ -149,9 +162,7 @@ impl Writer {
 
         // The files of the other thread have probably been deleted too.
         if were_removed {
-            for queue in &self.queues.0 {
-                queue.request_file_check();
-            }
+            self.queues.request_file_check();
         }
         if result.is_err() && is_new {
             self.report(Slot::Life, INTERNAL_SERIAL, result);
@@ -282,7 +293,21 @@ impl Store {
         self.queues.of(Lane::Registers).lock().backup.is_requested = true;
     }
 
+    /// Starts to withdraw the note in the lock file, and returns whether that has completed. Each check of the
+    /// files retries it.
+    pub(crate) fn withdraw_note(&self) -> bool {
+        let Some(dir) = &self.dir else { return false };
+        if dir.request_withdrawal() {
+            self.queues.request_file_check();
+        }
+        dir.is_note_withdrawn()
+    }
+
     pub(crate) fn write(&self, slot: Slot, serial: u64, bytes: &[u8]) {
+        if let Some(dir) = self.dir.as_ref().filter(|_| slot == Slot::Locks) {
+            dir.on_votes_saved();
+        }
+
         let queue = self.queues.of(Lane::of(slot));
         queue.lock().add(slot, serial, bytes.to_vec());
         queue.changed.notify_one();
@@ -292,6 +317,8 @@ impl Store {
     /// than `stall_max`. The directory then stays locked, because the stalled write could otherwise overwrite
     /// the files of a restarted member.
     pub(crate) fn close(&mut self, stall_max: Duration) -> bool {
+        // Leave the directory to the threads, before they can exit.
+        self.dir = None;
         for queue in &self.queues.0 {
             queue.lock().closed = true;
             queue.changed.notify_one();

@@ -6,7 +6,7 @@ use std::panic::RefUnwindSafe;
 use std::path::Path;
 use std::{fmt, fs};
 
-use crate::disk::directory::{flush_dir, private_file};
+use crate::disk::directory::{DirLock, flush_dir, private_file};
 
 /// A file system. A change of a file's name is durable only after [`flush_dir`](Self::flush_dir).
 pub(super) trait FileSystem: fmt::Debug + Send + Sync + RefUnwindSafe {
@@ -34,6 +34,9 @@ pub(super) trait FileSystem: fmt::Debug + Send + Sync + RefUnwindSafe {
     fn remove(&self, path: &Path) -> io::Result<()>;
 
     fn flush_dir(&self, path: &Path) -> io::Result<()>;
+
+    /// Replaces the content of a lock file, without an fsync.
+    fn write_note(&self, lock: &DirLock, note: &str) -> io::Result<()>;
 }
 
 /// A file that is open for writing.
@@ -95,6 +98,10 @@ impl FileSystem for Os {
 
     fn flush_dir(&self, path: &Path) -> io::Result<()> {
         flush_dir(path)
+    }
+
+    fn write_note(&self, lock: &DirLock, note: &str) -> io::Result<()> {
+        lock.replace_content(note)
     }
 }
 

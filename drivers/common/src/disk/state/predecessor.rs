@@ -1,13 +1,17 @@
 //! The note in the lock file, from which a member learns that its previous process has exited (rule E28).
 //!
 //! ```text
-//! KERNEL DEVICE INODE BOOT      written at the start
-//! CLOCK_OFFSET NANOSECONDS      added at a stop
+//! KERNEL DEVICE INODE +BOOT     written at the start
+//! CLOCK_OFFSET NANOSECONDS      added at a stop, by a voter that has saved its state
 //! ```
 //!
 //! A process keeps the file locked for as long as it has tokens. A process that locks the same file under the same
 //! kernel therefore knows that the noted one has none. A copy of the file has another inode or kernel, unless
 //! it is part of a memory snapshot of the whole machine. An old note is still true, so the note needs no fsync.
+//!
+//! The exit of a process does not stop the other processes to which it has passed the deadline of a lock. It
+//! therefore *withdraws* its note first, by emptying the file. Release 0.1.5 does not, so only a note with the plus
+//! sign counts. That release reads the sign as part of the number, and can thus use the note after a downgrade.
 
 use std::path::Path;
 use std::time::Duration;
@@ -63,7 +67,7 @@ pub(super) fn read(dir: &Path, lock: &DirLock) -> Option<Predecessor> {
 
 fn parse(note: &str, place: &str, now: Option<&Uptime>) -> Option<Predecessor> {
     let (start, stop) = note.split_once('\n')?;
-    let boot = start.strip_prefix(place)?.strip_prefix(' ')?.parse().ok()?;
+    let boot = start.strip_prefix(place)?.strip_prefix(" +")?.parse().ok()?;
 
     let since_stop = |now: &Uptime| {
         let stopped_at: u64 =
@@ -73,18 +77,15 @@ fn parse(note: &str, place: &str, now: Option<&Uptime>) -> Option<Predecessor> {
     Some(Predecessor { boot, stopped_for: Duration::from_nanos(now.and_then(since_stop).unwrap_or(0)) })
 }
 
-/// Notes a running process. A failure only makes its successor wait longer.
-pub(super) fn note_start(lock: &DirLock, boot: u64) {
-    if let Some(place) = place_of(lock) {
-        let _ = lock.replace_content(&format!("{place} {boot}\n"));
-    }
+/// Returns the note of a running process, or `None` if this system cannot prove its exit.
+pub(super) fn start_note(lock: &DirLock, boot: u64) -> Option<String> {
+    Some(format!("{} +{boot}\n", place_of(lock)?))
 }
 
-/// Notes a process whose node has handled its last event.
-pub(super) fn note_stop(lock: &DirLock, boot: u64) {
-    if let Some((place, Uptime { offset, nanos })) = place_of(lock).zip(Uptime::now()) {
-        let _ = lock.replace_content(&format!("{place} {boot}\n{offset} {nanos}\n"));
-    }
+/// Returns the note of a process whose node has handled its last event.
+pub(super) fn stop_note(lock: &DirLock, boot: u64) -> Option<String> {
+    let Uptime { offset, nanos } = Uptime::now()?;
+    Some(format!("{}{offset} {nanos}\n", start_note(lock, boot)?))
 }
 
 #[cfg(test)]
@@ -98,14 +99,19 @@ mod tests {
             parse(note, "kernel 1 2", Some(&now)).map(|found| (found.boot, found.stopped_for.as_nanos()))
         };
 
-        assert_eq!(read("kernel 1 2 7\n0 100\n"), Some((7, 800)));
+        assert_eq!(read("kernel 1 2 +7\n0 100\n"), Some((7, 800)));
         for note in
-            ["kernel 1 2 7\n", "kernel 1 2 7\n0:5 100\n", "kernel 1 2 7\n0 10", "kernel 1 2 7\n0 901\n"]
+            ["kernel 1 2 +7\n", "kernel 1 2 +7\n0:5 100\n", "kernel 1 2 +7\n0 10", "kernel 1 2 +7\n0 901\n"]
         {
             assert_eq!(read(note), Some((7, 0)), "{note:?}");
         }
-        for note in ["", "other 1 2 7\n", "kernel 1 23 7\n", "kernel 9 2 7\n", "kernel 1 2 7"] {
+        for note in ["", "other 1 2 +7\n", "kernel 1 23 +7\n", "kernel 9 2 +7\n", "kernel 1 2 +7"] {
             assert_eq!(read(note), None, "{note:?}");
         }
+    }
+
+    #[test]
+    fn note_of_a_release_that_never_withdraws_it_does_not_count() {
+        assert_eq!(parse("kernel 1 2 7\n", "kernel 1 2", None), None);
     }
 }

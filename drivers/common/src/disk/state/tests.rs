@@ -9,6 +9,8 @@ use crate::base::trouble::Trouble;
 
 mod crashes;
 mod fake_disk;
+#[cfg(target_os = "linux")]
+mod notes;
 
 fn open(path: &Path) -> StateDir {
     StateDir::open(path, NodeId(7)).expect("the directory opens")

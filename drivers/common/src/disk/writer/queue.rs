@@ -61,7 +61,8 @@ pub(super) struct PendingWrites {
     pub(super) failed: BTreeMap<Slot, Backoff>,
     /// The number of writes dequeued so far.
     dequeued: u64,
-    last_dequeued: Option<Slot>,
+    /// The slot that the thread is writing.
+    in_progress: Option<Slot>,
     /// The generations whose files must be archived before the next write.
     pub(super) to_archive: Vec<Life>,
     pub(super) backup: Backup,
@@ -99,7 +100,7 @@ impl PendingWrites {
         let (.., slot) = ready.map(|(slot, write)| (write.position, urgency(*slot), *slot)).min()?;
 
         self.dequeued += 1;
-        self.last_dequeued = Some(slot);
+        self.in_progress = Some(slot);
         self.slots.remove(&slot).map(|write| (slot, write.serial, write.bytes))
     }
 
@@ -152,6 +153,7 @@ impl Queue {
     /// empty.
     pub(super) fn next(&self, check_at: Instant) -> Job {
         let mut pending = self.lock();
+        pending.in_progress = None;
         loop {
             let now = Instant::now();
             if let Some((slot, serial, bytes)) = pending.take(now) {
@@ -197,6 +199,6 @@ impl Queue {
     /// Returns the slots that are queued, or that the thread may still be writing.
     pub(super) fn unfinished(&self) -> Vec<Slot> {
         let pending = self.lock();
-        pending.slots.keys().copied().chain(pending.last_dequeued.filter(|_| !pending.has_ended)).collect()
+        pending.slots.keys().copied().chain(pending.in_progress.filter(|_| !pending.has_ended)).collect()
     }
 }

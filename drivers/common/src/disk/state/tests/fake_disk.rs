@@ -5,8 +5,10 @@ use std::ffi::OsString;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use crate::disk::directory::DirLock;
 use crate::disk::state::file_system::{FileSystem, HeldFile, OpenFile};
 
 /// The unit that is written atomically. It is small, so that small records tear too.
@@ -76,6 +78,8 @@ pub(super) struct DiskState {
     /// The first operation that the host does not perform.
     pub(super) crash_at: Option<usize>,
     pub(super) is_read_only: bool,
+    /// The next write of a lock file hangs until this channel closes.
+    pub(super) note_hangs_until: Option<Receiver<()>>,
 }
 
 impl DiskState {
@@ -201,6 +205,14 @@ impl FileSystem for FakeDisk {
         state.durable_names = state.names.clone();
         state.unflushed.clear();
         Ok(())
+    }
+
+    fn write_note(&self, lock: &DirLock, note: &str) -> io::Result<()> {
+        let hang = self.begin_write()?.note_hangs_until.take();
+        if let Some(end) = hang {
+            let _ = end.recv();
+        }
+        lock.replace_content(note)
     }
 }
 
