@@ -110,6 +110,7 @@ fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Fail
         min_hold_ms: args.min_hold.map(millis),
         ttl_ms: args.ttl.map(millis),
         inside: enclosing.split_whitespace().map(str::to_owned).collect(),
+        stops_on_close: true,
     };
     let session = Session::acquire(request, control.clone())?;
     if args.command.is_empty() {

@@ -26,6 +26,9 @@ use crate::protocol::prometheus::{self, Labels};
 use crate::protocol::unknown_senders::unknown_senders_text;
 use crate::protocol::{DEFAULT_LEAVE_TIMEOUT, ROSTER_COMMIT_TIMEOUT, Reply, Request, VOTE_REMOVAL_TIMEOUT};
 
+/// How long a leave may first wait for the deadlines of lock clients: four leases of the slowest preset.
+const JOBS_TIMEOUT: Duration = Duration::from_secs(60);
+
 pub(crate) fn run(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let feature = if let ClientCommand::Watch { initial: true, .. }
     | ClientCommand::Kv { subcommand: KvCommand::Watch { initial: true, .. } } = command
@@ -182,7 +185,7 @@ fn request(command: &ClientCommand) -> Result<(Request, Duration), Failure> {
                 for_good: *for_good,
                 stay_on_timeout: *stay_on_timeout,
             };
-            return Ok((request, within.saturating_add(DEFAULT_LEAVE_TIMEOUT)));
+            return Ok((request, within.saturating_add(DEFAULT_LEAVE_TIMEOUT + JOBS_TIMEOUT)));
         }
         ClientCommand::Why { member } => Request::Why { member: member.clone() },
         ClientCommand::Broadcast { topic, report, text } => {

@@ -41,6 +41,8 @@ const CLIENTS_MAX: u64 = 4_096;
 const SPARE_DESCRIPTORS: u64 = (CALLERS_MAX + SUBSCRIPTIONS_MAX) as u64 + 192;
 /// How long a stopping agent waits until its waiting clients have been sent the reason.
 const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long grants wait for the disk write that lets deadlines survive a restart of the agent.
+const RESERVATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The locks of the agent's clients.
 #[derive(Debug)]
@@ -48,8 +50,9 @@ pub(crate) struct Locks {
     bruit: Bruit,
     /// The member names that were passed to `--voters`.
     voters: Vec<String>,
-    /// The longest grace period for stopping a job: a third of the maximum TTL.
-    grace_period_max: Duration,
+    ttl_max: Duration,
+    /// When a client that relies on its deadline first got a lock.
+    has_deadlines_since: OnceLock<Instant>,
     logger: Logger,
     runtime: runtime::Handle,
     clients: Arc<Semaphore>,
@@ -92,7 +95,8 @@ impl Locks {
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
         let clients_max = reserve_descriptors();
         let locks = Self {
-            grace_period_max: stop_grace(bruit.read(|node| node.config().election.lock_ttl())),
+            ttl_max: bruit.read(|node| node.config().election.lock_ttl()),
+            has_deadlines_since: OnceLock::new(),
             bruit,
             voters,
             logger,
@@ -156,15 +160,16 @@ impl Locks {
         }
     }
 
-    /// Stops granting locks, notifies all holders, and waits until their jobs have exited or their grace
-    /// periods have expired. The node keeps renewing their locks in the meantime.
+    /// Stops granting locks, notifies all holders, and waits until their jobs have exited or their deadlines
+    /// and grace periods have expired. The node keeps renewing their locks in the meantime.
     pub(crate) fn stop_jobs(&self) {
         self.is_leaving.store(true, Ordering::SeqCst);
         self.wake_all();
 
         let has_jobs = lock_mutex(&self.unfinished).grants > 0;
         if has_jobs {
-            service::delay_stop(self.grace_period_max);
+            let until_deadlines = self.has_deadlines_since.get().map_or(Duration::ZERO, |_| self.ttl_max);
+            service::delay_stop(until_deadlines + stop_grace(self.ttl_max));
         }
 
         let unfinished = self.finished.wait_while(lock_mutex(&self.unfinished), |left| left.grants > 0);
@@ -192,6 +197,16 @@ impl Locks {
 
     fn is_leaving(&self) -> bool {
         self.is_leaving.load(Ordering::SeqCst)
+    }
+
+    /// Waits until a restart of the agent would no longer free its locks early (rule E28). That takes one disk
+    /// write per process. Locks must also work without the disk, so the wait is bounded, and the deadlines are short
+    /// until the write completes.
+    async fn protect_deadlines(&self) {
+        let since = *self.has_deadlines_since.get_or_init(Instant::now);
+        while !self.bruit.reserve_locks_after_exit() && since.elapsed() < RESERVATION_TIMEOUT {
+            tokio::time::sleep(Duration::from_millis(1).max(since.elapsed() / 4)).await;
+        }
     }
 
     /// Counts a granted lock as in use until the returned guard is dropped. Returns `None` if the agent is

@@ -29,6 +29,17 @@ pub(crate) struct LockRequest {
     /// The tokens of the locks under which the client itself runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) inside: Vec<String>,
+    /// Whether the client stops its work as soon as the lock is lost or the connection closes, whatever its
+    /// deadline. This field is last, so that an older agent names it only if it knows all the others.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) stops_on_close: bool,
+}
+
+impl LockRequest {
+    /// Whether the client may work until its `deadline_ms` without reading its connection.
+    pub(crate) const fn relies_on_deadline(&self) -> bool {
+        self.accept && !self.stops_on_close
+    }
 }
 
 /// A lock that was granted to the client.

@@ -58,7 +58,7 @@ fn waiter(agent: &Agent, dir: &Path, line: &str) -> KillOnDrop {
 }
 
 /// Starts a non-voter that joins the `--dev` agent `one`. `settings` names a settings file in `dir`.
-fn second_member(one: &Agent, dir: &Path, settings: &str) -> Agent {
+pub(crate) fn second_member(one: &Agent, dir: &Path, settings: &str) -> Agent {
     let line = one.wait("the cluster name", |line| line["event"] == "dev");
     let cluster = line["cluster"].as_str().expect("a name");
     let settings = dir.join(settings);
@@ -279,6 +279,26 @@ fn client_suggests_an_upgrade_when_the_agent_lacks_a_lock_option() {
         let message = refusal_by_earlier_agent(option);
         assert!(message.contains(&format!("{option}; upgrade and restart the agent")), "{message}");
     }
+}
+
+#[test]
+fn client_keeps_its_options_when_the_agent_lacks_only_stops_on_close() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let control = dir.path().join("old.sock");
+    let listener = UnixListener::bind(&control).expect("bound");
+    listener.set_nonblocking(true).expect("set");
+    let _client =
+        spawn(crate::support::bruit().args(["lock", "job", "--ttl", "3s", "--control"]).arg(&control));
+
+    let refuse = |text: &str| {
+        let (mut stream, _) = wait_until("a connection", || listener.accept().ok());
+        let mut request = String::new();
+        BufReader::new(&stream).read_line(&mut request).expect("a request");
+        writeln!(stream, r#"{{"refused":"{text}"}}"#).expect("sent");
+        request
+    };
+    let first = refuse("cannot read the request: unknown field `stops_on_close`");
+    assert_eq!(refuse("stopping").replace('}', r#","stops_on_close":true}"#), first);
 }
 
 fn refusal_by_earlier_agent(option: &str) -> String {

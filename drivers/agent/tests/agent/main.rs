@@ -14,6 +14,8 @@ mod keyring;
 mod kv;
 #[cfg(target_os = "linux")]
 mod lock_client;
+#[cfg(target_os = "linux")]
+mod lock_deadlines;
 mod locks;
 mod messages;
 mod metrics;

@@ -29,16 +29,16 @@ impl Client {
 
     fn with_codes(agent: &Agent) -> Self {
         let mut client = Self::connect(&agent.control);
-        assert_eq!(client.request(r#"{"do":"hello"}"#)["ok"]["hello"]["protocol"], 1);
+        assert_eq!(client.request(r#"{"do":"hello"}"#)["ok"]["hello"]["protocol"], 2);
         client
     }
 
-    fn send(&mut self, request: &str) {
+    pub(crate) fn send(&mut self, request: &str) {
         writeln!(self.0.get_mut(), "{request}").expect("sent");
     }
 
     /// Reads the next response, skipping replies of these kinds.
-    fn read_except(&mut self, skipped: &[&str]) -> Value {
+    pub(crate) fn read_except(&mut self, skipped: &[&str]) -> Value {
         let lines = (&mut self.0).lines().map(|line| line.expect("a response in time"));
         let mut responses = lines.map(|line| serde_json::from_str::<Value>(&line).expect("JSON"));
         responses

@@ -34,6 +34,8 @@ const TRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The agent counts as unresponsive if it has not confirmed the lock for this long. The threshold is capped
 /// at `ends_ms`, the time from the loss of the lock until the job is killed.
 const SILENCE_THRESHOLD: Duration = Duration::from_millis(1_500);
+/// The start of the refusal from an agent that does not know a field of the request.
+const UNKNOWN_FIELD: &str = "cannot read the request: unknown field";
 
 /// A held lock.
 #[derive(Debug)]
@@ -70,9 +72,16 @@ impl Session {
         let wait = request.wait_ms.map(|ms| Duration::from_millis(ms) + WAIT_MARGIN);
         let start_by = if request.attempt { Some(TRY_TIMEOUT) } else { wait }.map(|limit| now() + limit);
         let state = State { control, start_by, ..State::default() };
-        match Self::request(&request, state.clone()) {
-            Err(Failure::Refused(refusal))
-                if refusal.starts_with("cannot read the request: unknown field") => {}
+        let mut result = Self::request(&request, state.clone());
+
+        // Agents before 0.1.6 reject this field. It only speeds up a failover, so omit it.
+        let request = LockRequest { stops_on_close: false, ..request };
+        let refusal = format!("{UNKNOWN_FIELD} `stops_on_close`");
+        if matches!(&result, Err(Failure::Refused(text)) if text.starts_with(&refusal)) {
+            result = Self::request(&request, state.clone());
+        }
+        match result {
+            Err(Failure::Refused(text)) if text.starts_with(UNKNOWN_FIELD) => {}
             result => return result.map_err(|failure| explain_unsupported(failure, "locks")),
         }
 

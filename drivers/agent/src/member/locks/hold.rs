@@ -41,6 +41,8 @@ pub(super) struct Grant<'a> {
     pub(super) started: Time,
     /// The lock's expiry time, as most recently confirmed by the leader.
     deadline: Time,
+    /// Until when a client that relies on its deadline may be working, even if it was sent `LockLost`.
+    in_use_until: Time,
     /// A guard that keeps the agent from leaving. It is declared after `lock`, so that the lock is released
     /// before the agent can leave.
     _counted: CountedGrant<'a>,
@@ -58,6 +60,7 @@ impl<'a> Grant<'a> {
             id: locks.groups.add(),
             started,
             deadline: started,
+            in_use_until: started,
             _counted: counted,
         })
     }
@@ -79,12 +82,26 @@ impl<'a> Grant<'a> {
         self.grace_period() - KILL_MARGIN.min(self.grace_period() / 2)
     }
 
+    /// Returns a deadline that stays valid even if the agent restarts or leaves, and records it for the leave.
+    fn guarantee_deadline(&mut self) -> Time {
+        let bruit = &self.locks.bruit;
+        let mut deadline = self.deadline;
+        if !bruit.reserve_locks_after_exit() {
+            // The next process would declare this one ended, which frees the lock after one lease (rule E28).
+            let lease = bruit.read(|node| node.config().election.lease);
+            deadline = deadline.min(bruit.clock().now() + lease.saturating_sub(self.kill_delay()));
+        }
+
+        self.in_use_until = self.in_use_until.max(deadline + self.kill_delay());
+        deadline
+    }
+
     fn job(&self) -> Job {
         self.locks.groups.job(self.id)
     }
 
-    /// Returns the lock's remaining validity, or the reason why the lock was lost.
-    fn check(&mut self) -> Result<Duration, String> {
+    /// Updates the deadline, or returns the reason why the lock was lost.
+    fn check(&mut self) -> Result<(), String> {
         let bruit = &self.locks.bruit;
         let name = self.lock.name();
         let now = bruit.clock().now();
@@ -101,7 +118,7 @@ impl<'a> Grant<'a> {
             _ if self.locks.is_leaving() => Err(self.locks.stop_reason().to_owned()),
             Some(left) => {
                 self.deadline = now + left;
-                Ok(left)
+                Ok(())
             }
             None if bruit.clock().now() < self.deadline => Err("the leader has revoked it".to_owned()),
             None => Err(format!("no leader has confirmed it for {}", format_ms(millis(self.lock.ttl())))),
@@ -158,10 +175,16 @@ impl Task<'_> {
     async fn confirm(&mut self, grant: &mut Grant<'_>) -> Result<Event, String> {
         let mut due = Instant::now();
         loop {
-            let left = grant.check()?;
+            grant.check()?;
             if due <= Instant::now() {
                 due = Instant::now() + CONFIRM_INTERVAL.min(grant.grace_period() / 4);
-                let deadline_ms = self.request.accept.then(|| millis(grant.deadline.since(grant.started)));
+                let deadline = if self.request.relies_on_deadline() {
+                    grant.guarantee_deadline()
+                } else {
+                    grant.deadline
+                };
+                let left = deadline.since(self.locks.bruit.clock().now());
+                let deadline_ms = self.request.accept.then(|| millis(deadline.since(grant.started)));
                 self.client.send_status(Reply::LockHolds { left_ms: millis(left), deadline_ms });
             }
 
@@ -210,14 +233,18 @@ impl Task<'_> {
         Ok(())
     }
 
-    /// Waits until the job of a lost lock has exited, or its grace period has expired. Returns whether the
-    /// client has sent a release.
+    /// Waits until the job of a lost lock has exited, or its grace period has expired. A connected client
+    /// may not have read the loss, so its deadline must pass too. Returns whether the client has sent a release.
     async fn await_stop(&mut self, grant: &Grant<'_>) -> bool {
         let lost = Instant::now();
         let kill_at = lost + grant.kill_delay();
-        let deadline = lost + grant.grace_period() + KILL_MARGIN.min(grant.grace_period());
+        let time_to_stop = grant.grace_period() + KILL_MARGIN.min(grant.grace_period());
+        let mut deadline = lost + time_to_stop;
         if self.client.is_closed() {
             grant.job().signal(Signal::TERM);
+        } else {
+            let in_use_for = grant.in_use_until.since(self.locks.bruit.clock().now());
+            deadline = deadline.max(Instant::now() + in_use_for);
         }
 
         while Instant::now() < deadline && (!self.client.is_closed() || grant.job().may_run()) {
@@ -231,7 +258,8 @@ impl Task<'_> {
             match self.client.next(Some(timer)).await {
                 Event::Release | Event::ReleaseUnused => return true,
                 Event::Accept => self.client.refuse_accept(),
-                Event::Closed | Event::Check => {}
+                Event::Closed => deadline = deadline.min(Instant::now() + time_to_stop),
+                Event::Check => {}
             }
         }
         false

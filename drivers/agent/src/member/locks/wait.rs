@@ -47,6 +47,10 @@ impl<'a> Task<'a> {
 
         loop {
             let (lock, token) = self.wait_for_grant(&mut wait).await?;
+            if self.request.relies_on_deadline() {
+                self.locks.protect_deadlines().await;
+            }
+
             let grant = Grant::new(self.locks, lock, token)
                 .ok_or_else(|| self.refusal(Code::Stopping, self.locks.stop_reason()))?;
             if let Some(grant) = self.offer(grant).await? {
