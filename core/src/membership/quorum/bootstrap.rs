@@ -221,9 +221,13 @@ impl Quorum {
                 // the creator cannot change.
                 let is_declared =
                     self.is_new_cluster && bootstrap.ids.iter().all(|id| self.is_running(*id, peers));
-                let is_certain =
-                    is_declared || self.count_blank_voters(bootstrap, peers, cx) == bootstrap.ids.len();
-                Some(if is_certain { cx.now } else { stable })
+                let are_blank = self.count_blank_voters(bootstrap, peers, cx) == bootstrap.ids.len();
+                if is_declared || are_blank && peers.knows_all_seeds() {
+                    return Some(cx.now);
+                }
+
+                // The voters may all have lost their disks, and a slower seed may remember the cluster (rule E25).
+                Some(if are_blank { cx.now + cx.config.membership.probe_interval } else { stable })
             }
             Role::Fallback { since, lower_ids } => {
                 Some(stable.max(since + fallback_timeout(cx.config) * (lower_ids + 1)))
