@@ -163,14 +163,16 @@ impl Rosters {
             .map(|(id, _)| peers.founders(id))
             .find(|founders| founders.lists(peers.boot()) || self.directory.is_among(founders, ours));
 
-        let holders = self.local.voters().map(|(id, _)| id).filter(|id| is_ours(peers.roster_ref(*id)));
+        // Voters that are still storing the roster are pinged too, so that their next record completes the evidence.
+        let voters = self.local.voters().map(|(id, _)| id).filter(|id| *id != self.local.me);
         let is_fresh = |id: &NodeId| self.confirmation.answered.contains(id) && peers.has_current_record(*id);
-        let (fresh, silent): (Vec<NodeId>, Vec<NodeId>) = holders.partition(is_fresh);
+        let (fresh, silent): (Vec<NodeId>, Vec<NodeId>) = voters.partition(is_fresh);
+        let holders = fresh.iter().filter(|id| is_ours(peers.roster_ref(**id))).count();
 
         // The voters also grant leases under a roster from before the cluster had any.
         let has_leases = cx.config.election.mode == ElectionMode::Lease
             || self.local.roster.as_ref().is_some_and(|roster| roster.leased);
-        if !has_leases || founders.is_some() || is_confirmed_by(fresh.len(), self.local.voters().count()) {
+        if !has_leases || founders.is_some() || is_confirmed_by(holders, self.local.voters().count()) {
             // Each founder passes the list on, because the author may fail before the others have seen it.
             self.founders = founders.unwrap_or_default();
             self.local.is_confirmed = true;
