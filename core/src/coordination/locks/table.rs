@@ -89,7 +89,8 @@ impl Default for Limits {
 /// reservation, and for twice as long after each further miss.
 const SKIP_DOUBLINGS_MAX: u8 = 4;
 
-/// The most grants in a row that may pass over the longest waiter (rule E36).
+/// The most grants in a row that may pass over the longest waiter. Two members whose tasks fail and release the
+/// lock would otherwise pass it between them forever (rule E36).
 const OVERTAKES_MAX: u8 = 3;
 
 /// The holder and the waiters of one lock.
@@ -103,6 +104,8 @@ struct LockQueue {
     leases: u8,
     /// The number of consecutive grants that have passed over the longest waiter.
     overtakes: u8,
+    /// Whether the latest holder has released the lock.
+    is_released: bool,
     entries: Vec<QueueEntry>,
 }
 
@@ -142,19 +145,17 @@ impl LockQueue {
     /// Returns the index of the waiter that is next, and whether it overtakes the longest waiter.
     ///
     /// A lock that goes to the oldest standby moves again at each step of a rolling update, so the newest one is
-    /// preferred. Ordinary requests keep their order (rule E36).
+    /// preferred after a release. After a crash, the newest one is often the restarted holder (rule E36).
     fn next_waiter(&self, may_win: impl Fn(&QueueEntry) -> bool) -> Option<(usize, bool)> {
         let waiters = || self.entries.iter().enumerate().filter(|(_, queued)| may_win(queued));
-        let (longest, first) = waiters().min_by_key(|(_, queued)| queued.since)?;
-        if !first.is_standby || self.overtakes >= OVERTAKES_MAX {
-            return Some((longest, false));
-        }
+        let (longest, _) = waiters().min_by_key(|(_, queued)| queued.since)?;
+        let (newest, _) = waiters().max_by_key(|(_, queued)| queued.since)?;
 
-        let ordinary =
-            waiters().filter(|(_, queued)| !queued.is_standby).map(|(_, queued)| queued.since).min();
-        let standbys = waiters().filter(|(_, queued)| queued.since < ordinary.unwrap_or(Time::MAX));
-        let newest = standbys.max_by_key(|(_, queued)| queued.since).map_or(longest, |(index, _)| index);
-        Some((newest, newest != longest))
+        let prefers_newest = self.is_released
+            && self.overtakes < OVERTAKES_MAX
+            && waiters().all(|(_, queued)| queued.is_standby);
+        let next = if prefers_newest { newest } else { longest };
+        Some((next, next != longest))
     }
 
     /// Adds the lock to the summary of held locks if `is_used`, and removes it otherwise.
@@ -276,7 +277,8 @@ impl LockTable {
                 return None;
             }
             if entry.wish > requested_at || entry.says == LockOp::Nothing {
-                queue.entries.remove(index);
+                let removed = queue.entries.remove(index);
+                queue.is_released |= removed.token != 0;
             }
         }
 
@@ -385,6 +387,7 @@ impl LockTable {
         }
 
         queue.overtakes = if overtakes { queue.overtakes + 1 } else { 0 };
+        queue.is_released = false;
         let next = &mut queue.entries[index];
         self.token += 1;
         next.token = self.token;

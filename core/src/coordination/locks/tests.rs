@@ -108,6 +108,28 @@ fn newest_standby_is_preferred_but_the_longest_waiter_gets_every_fourth_grant() 
 
 // Rule E36.
 #[test]
+fn longest_waiter_follows_a_standby_that_has_crashed() {
+    let mut lan = cluster();
+    for id in [1, 2, 4] {
+        lan.command(id, Command::LockAsStandby("x".into()));
+        lan.run(20);
+    }
+    lan.unlock(1, "x");
+    assert_eq!(lan.holder("x").map(|(id, _)| id), Some(4));
+
+    lan.start(boot(4, lan.now.as_nanos()), &lease_config());
+    lan.run(3_000);
+    lan.command(4, Command::LockAsStandby("x".into()));
+
+    // A withdrawn request is no release.
+    lan.lock(3, "x");
+    lan.unlock(3, "x");
+    lan.run(19_000);
+    assert_eq!(lan.holder("x").map(|(id, _)| id), Some(2));
+}
+
+// Rule E36.
+#[test]
 fn standby_never_overtakes_an_ordinary_request() {
     let mut lan = cluster();
     lan.lock(1, "x");
