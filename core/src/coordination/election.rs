@@ -26,6 +26,7 @@ mod saved;
 mod schedule;
 mod start;
 mod stored_lease;
+mod succession;
 mod summary;
 #[cfg(test)]
 mod summary_model;
@@ -62,11 +63,12 @@ use acceptor::Acceptor;
 use ballot::Ballot;
 use health::Health;
 use proposer::{OPEN_REQUESTS_MAX, Proposer};
-use requests::OutgoingRequest;
+use requests::{FinalRelease, OutgoingRequest};
 use saved::SavedState;
 use schedule::Schedule;
 use start::{IdOwnership, PriorState};
 use stored_lease::StoredLease;
+use succession::Succession;
 use summary::{Inherited, Promises, SummaryPublisher, SummaryStore};
 use term::Term;
 use voting::IncomingRequest;
@@ -186,6 +188,8 @@ pub(crate) struct Election {
     /// lock table takes it.
     inherited: Option<Inherited>,
     publisher: SummaryPublisher,
+    succession: Succession,
+    final_release: Option<Box<FinalRelease>>,
     electorate: Electorate,
     ballot: Ballot,
     stored_lease: StoredLease,
@@ -276,6 +280,8 @@ impl Election {
             promises: Promises::default(),
             inherited: None,
             publisher: SummaryPublisher::default(),
+            succession: Succession::default(),
+            final_release: None,
             electorate: Electorate::default(),
             ballot,
             stored_lease,

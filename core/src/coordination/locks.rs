@@ -16,8 +16,8 @@
 //! # Source layout
 //!
 //! Files: `client` (one request), `leader` (requests at the leader), `table` (its queues), `counters` (its
-//! summary for the voters), `pacing` (when requests are sent), `leave` (locks during a leave), `read` (public
-//! views).
+//! summary for the voters), `succession` (the end of its lease), `pacing` (when requests are sent), `leave`
+//! (locks during a leave), `read` (public views).
 
 mod client;
 mod counters;
@@ -27,6 +27,7 @@ mod leave;
 mod model;
 mod pacing;
 mod read;
+mod succession;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -51,8 +52,9 @@ use crate::context::Ctx;
 use crate::error::{Field, Rejected};
 use crate::reconcile::Peer;
 use crate::swim::{Attempt, Peers};
-use crate::wire::{self, Lock, LockEntries, LockEntry, LockOp, LockTerms, Put as _};
+use crate::wire::{self, Lock, LockEntries, LockEntry, LockOp, LockSummary, LockTerms, Put as _};
 use client::{LockRequest, ResponseOutcome, Urgency};
+use succession::UnclaimedGrants;
 use table::{LockTable, Requester};
 
 pub use crate::status::{LockLine, LockState};
@@ -80,6 +82,8 @@ enum Timer {
     Sweep,
     /// A datagram counts as lost, so the next queued requests may be sent.
     WritePacer,
+    /// This former leader repeats the grants that may have been lost.
+    RepeatGrants,
 }
 
 /// A pending request for a page of the leader's lock list.
@@ -102,6 +106,9 @@ pub(crate) struct Locks {
     expects_unlocks_until: Time,
     /// Whether the table outlives a graceful end of its lease until then, to apply those unlocks (rule E35).
     is_closing: bool,
+    /// The token and the final summary of a lease that has just ended, until the election takes them.
+    final_summary: Option<(u64, LockSummary)>,
+    unclaimed_grants: UnclaimedGrants,
     /// When this leader reports the inherited locks that are still unclaimed.
     reports_wait_at: Time,
     supports_ttls: bool,
@@ -154,6 +161,8 @@ impl Locks {
             table: LockTable::default(),
             expects_unlocks_until: Time::ZERO,
             is_closing: false,
+            final_summary: None,
+            unclaimed_grants: UnclaimedGrants::default(),
             reports_wait_at: Time::MAX,
             supports_ttls: true,
             leader: None,
@@ -195,7 +204,7 @@ impl Locks {
     /// alone are not enough, because after a pause another event may be handled before them.
     pub(crate) fn expire(&mut self, lease: Option<u64>, cx: &mut Ctx<'_>) {
         if self.table.lease != 0 && Some(self.table.lease) != lease && !self.finishes_unlocks(cx.now) {
-            self.table.end();
+            self.end_table(cx);
         }
         if self.deadlines.at(Timer::Expire).is_some_and(|at| at <= cx.now) {
             self.expire_requests(cx);
@@ -331,6 +340,7 @@ impl Locks {
                 Timer::Send => self.send_due(peers, cx),
                 Timer::WritePacer => self.send_queued(peers, cx),
                 Timer::Expire => self.expire_requests(cx),
+                Timer::RepeatGrants => self.repeat_grants(peers, cx),
                 Timer::Sweep => self.sweep(peers, cx),
             }
         }
@@ -458,10 +468,11 @@ impl Locks {
     ) {
         let wire::Locks::Lock(Lock { lease, boot, sent, lasts: ttl_ms, words: entries }) = *message;
 
-        // Requests and responses share one message. Only a response carries a TTL.
-        if ttl_ms == 0 {
+        // Requests and responses share one message. Only a response carries a TTL, and only the grants that a
+        // former leader repeats name no lease.
+        if ttl_ms == 0 && lease != 0 {
             // The table is valid only under the lease that created it (rule E22).
-            if lease != 0 && self.table.lease == lease {
+            if self.table.lease == lease {
                 self.on_request(Requester { id: from.id, boot, sent }, entries, peers, cx);
             }
             return;
@@ -476,6 +487,10 @@ impl Locks {
         // A delayed grant may come from the leader of a replaced generation (rule E24).
         if Time::from_nanos(sent) < self.valid_from {
             return;
+        }
+
+        if ttl_ms == 0 {
+            return self.on_repeated_grants(Time::from_nanos(sent), entries, peers, cx);
         }
 
         // Only a direct response shows that the direct link to the leader works.

@@ -7,6 +7,7 @@ const CLIENT: &str = "core/src/coordination/locks/client.rs";
 const TABLE: &str = "core/src/coordination/locks/table.rs";
 const COUNTERS: &str = "core/src/coordination/locks/counters.rs";
 const SUMMARY: &str = "core/src/coordination/election/summary.rs";
+const SUCCESSION: &str = "core/src/coordination/election/succession.rs";
 const PROPOSER: &str = "core/src/coordination/election/proposer.rs";
 
 const EXPIRED_LEASE: &str =
@@ -24,6 +25,11 @@ const VOTERS_MODEL: By = By::Model(
 const VERSIONS_MODEL: By = By::Model(
     "coordination::election::summary_model::held_lock_survives_failover_between_different_software_versions",
 );
+const SUCCESSION_MODEL: By = By::Model(
+    "coordination::election::summary_model::final_summary_is_ignored_if_another_lease_lay_in_between",
+);
+const FINAL_COUNTS_MODEL: By =
+    By::Model("coordination::locks::model::locks_stay_exclusive_with_final_summaries_and_repeated_grants");
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -202,6 +208,24 @@ pub(super) const MUTANTS: &[Mutant] = &[
             ),
         ],
         by: VERSIONS_MODEL,
+    },
+    Mutant {
+        name: "one-voter-vouches-for-a-final-summary",
+        checks: &["CE4"],
+        patches: &[(SUCCESSION, "self.predecessor != named", "false")],
+        by: SUCCESSION_MODEL,
+    },
+    Mutant {
+        name: "a-late-proposal-vouches-for-a-final-summary",
+        checks: &["CE4"],
+        patches: &[(SUMMARY, "self.lease_name().filter(|_| !self.summary.is_empty())", "self.lease_name()")],
+        by: SUCCESSION_MODEL,
+    },
+    Mutant {
+        name: "a-final-summary-omits-inherited-counts",
+        checks: &["CE4"],
+        patches: &[(TABLE, "summary_at(settings, Time::ZERO)", "summary_at(settings, Time::MAX)")],
+        by: FINAL_COUNTS_MODEL,
     },
     Mutant {
         name: "the-lock-of-a-crashed-holder-never-expires",

@@ -37,7 +37,8 @@ pub struct LeaseAsk {
     /// With [`Step::Release`], the successor that should acquire the lease, or 0 for none. With
     /// [`Step::Propose`], the term of a renewal in nanoseconds, or 0 for the whole lease (rule E26).
     pub heir: NodeId,
-    /// The round of a lease that the previous leader has handed over to the sender, or 0.
+    /// The round of a lease that the previous leader has handed over to the sender, or 0. In a
+    /// [`Step::Release`], the released round if the summary is final (rule E37).
     pub ended: u64,
 }
 

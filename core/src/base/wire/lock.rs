@@ -13,6 +13,7 @@ use crate::base::time::nanos;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lock<'a> {
     /// The fencing token of the leader that is addressed or responding. Any other leader ignores the request.
+    /// It is 0, like `lasts`, in the grants that a former leader repeats (rule E37).
     pub lease: u64,
     /// The requester's boot number, because a lock belongs to one process.
     pub boot: u64,
@@ -164,7 +165,7 @@ impl<'a> Body<'a> for Lock<'a> {
     }
 
     fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let direction = if self.lasts == 0 { "question" } else { "answer" };
+        let direction = if self.lasts == 0 && self.lease != 0 { "question" } else { "answer" };
         write!(f, "{name} {direction}, names: {}", self.words.iter().count())
     }
 }

@@ -23,7 +23,8 @@ pub struct LeaseTrailer<'a> {
     /// In a vote, the voter's current cookie. In a request, the last cookie from that voter, or 0. A vote on
     /// a Prepare has the age of its summary instead, in milliseconds.
     pub cookie: u64,
-    /// An encoded summary, or no bytes if the sender has none.
+    /// An encoded summary, or no bytes if the sender has none. A vote on a proposal may name the voter's
+    /// previous lease instead (rule E37).
     pub summary: &'a [u8],
 }
 

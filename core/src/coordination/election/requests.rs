@@ -61,6 +61,16 @@ impl OutgoingRequest {
     }
 }
 
+/// The number of proposals of later leaders to which a former leader responds with its final summary.
+const FINAL_RELEASE_REPEATS: u8 = 6;
+
+/// The release of this node's latest lease, which it repeats to its successor (rule E37).
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct FinalRelease {
+    request: OutgoingRequest,
+    repeats_left: u8,
+}
+
 /// Returns the time after which a vote is probably lost.
 fn response_timeout(peers: Peers<'_>, cx: &Ctx<'_>) -> Duration {
     let probe_timeout = cx.config.membership.probe_timeout;
@@ -82,6 +92,50 @@ impl Election {
             Some(release) => release.summary = summary.encode(),
             None => self.publisher.set(version, summary.encode()),
         }
+    }
+
+    /// Takes the final summary of the previous leader, once it has arrived. This node must be the leader.
+    pub(crate) fn take_predecessor_summary(&mut self) -> Option<LockSummary> {
+        self.succession.take_final_summary()
+    }
+
+    /// Sets the final summary of a lease that has ended without a hand-over.
+    pub(crate) fn set_final_summary(&mut self, lease: u64, summary: &LockSummary) {
+        if let Some(release) = &mut self.final_release
+            && release.request.vote_request.round == lease
+        {
+            release.request.summary = summary.encode();
+        }
+    }
+
+    /// Sends this node's final summary to the sender of a later proposal, which may be this node.
+    pub(super) fn repeat_final_release(
+        &mut self,
+        proposal: IncomingRequest,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        let Some(FinalRelease { request, repeats_left }) = self.final_release.as_deref_mut() else { return };
+        let VoteRequest { step, round, .. } = proposal.vote_request;
+        if step != Step::Propose || round <= request.vote_request.round || request.summary.is_empty() {
+            return;
+        }
+
+        if let Some(successor) = proposal.from {
+            // Without a cookie, the receiver does not store the summary as a voter.
+            let message = with_trailer(request.message(), request.trailer(0));
+            peers.send(successor, &message, Attempt::retry_if(proposal.is_forwarded), &mut self.rng, cx);
+        } else {
+            self.succession.on_request(
+                request.owner,
+                request.vote_request,
+                &request.summary,
+                &self.summary_store,
+            );
+        }
+
+        *repeats_left -= 1;
+        self.final_release.take_if(|release| release.repeats_left == 0);
     }
 
     /// Renews the lease early if the voters lack the latest summary of held locks. Returns the latest summary
@@ -178,22 +232,43 @@ impl Election {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        // Only the current leader may send a summary of the held locks (rule E24).
+        // Only the current leader may send a summary of the held locks to the voters (rule E24).
         if self.proposer.leads(cx.now).is_none() {
             self.publisher = SummaryPublisher::default();
         }
 
         self.deadlines.cancel(Timer::Send);
         self.deadlines.cancel(Timer::Expire);
+        let has_led = matches!(self.proposer.stage, Stage::Lead(_));
         if let Some(vote_request) = self.proposer.stop() {
             let request = OutgoingRequest { successor, ..self.compose(vote_request, peers) };
             if cx.now < self.release_due && !request.summary.is_empty() {
                 self.delayed_release = Some(Box::new(request));
+            } else if has_led {
+                self.send_final_release(request, attempt, peers, cx);
             } else {
                 self.transmit(&request, attempt, peers, cx);
             }
         }
         self.publish(0, cx);
+    }
+
+    /// Sends the release of a lease under which this node can never grant again, and keeps it for the successor.
+    fn send_final_release(
+        &mut self,
+        mut request: OutgoingRequest,
+        attempt: Attempt,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        request.vote_request.ended = request.vote_request.round;
+        self.transmit(&request, attempt, peers, cx);
+        self.final_release = Some(Box::new(FinalRelease { request, repeats_left: FINAL_RELEASE_REPEATS }));
+    }
+
+    /// Returns the expiry time of this node's lease, until the node has released that lease.
+    pub(crate) const fn lease_end(&self) -> Option<Time> {
+        if let Stage::Lead(until) = self.proposer.stage { Some(until) } else { None }
     }
 
     /// Makes the next release wait until `due`. This node stops leading at once all the same (rule E35).
@@ -208,7 +283,7 @@ impl Election {
     pub(crate) fn send_delayed_release(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if let Some(request) = self.delayed_release.take() {
             self.release_due = Time::ZERO;
-            self.transmit(&request, Attempt::First, peers, cx);
+            self.send_final_release(*request, Attempt::First, peers, cx);
         }
     }
 
@@ -346,6 +421,8 @@ impl Election {
         let stage = self.proposer.stage;
         if matches!(stage, Stage::Prepare(_)) && vote.granted {
             self.promises.add(vote.ticket, sent, trailer);
+        } else if matches!(stage, Stage::Propose(_)) && vote.granted {
+            self.succession.on_vote(vote.ticket, trailer);
         }
 
         // If all voters have lost their disks, only a round taken from the wall clock exceeds the earlier

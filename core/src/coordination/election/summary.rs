@@ -40,11 +40,32 @@ fn saturating_millis(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }
 
+/// Identifies a lease in a vote, where it takes the place of a summary (rule E37).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct LeaseName([u8; 25]);
+
+impl LeaseName {
+    /// The first byte, which is not the format of any summary.
+    const MARKER: u8 = 0;
+
+    pub(super) fn new(owner: Owner, round: u64) -> Self {
+        let mut bytes = [Self::MARKER; 25];
+        bytes[1..].copy_from_slice([round, owner.id.0, owner.boot].map(u64::to_le_bytes).as_flattened());
+        Self(bytes)
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        bytes.try_into().ok().map(Self)
+    }
+}
+
 /// A voter's copy of the leader's summary of held locks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct SummaryStore {
     /// The owner and the round of the lease that the summary belongs to.
     lease: Option<(Owner, u64)>,
+    /// The lease whose summary this voter had when it accepted `lease` (rule E37).
+    previous: Option<LeaseName>,
     /// The ticket (sequence number) of the latest request for `lease`.
     ticket: u64,
     /// A number that changes whenever this store is reset. By echoing the number, a leader proves that it
@@ -64,6 +85,7 @@ impl SummaryStore {
     pub(super) const fn new(random: u64) -> Self {
         Self {
             lease: None,
+            previous: None,
             ticket: 0,
             cookie: random >> 2 | COOKIE_BIT,
             summary: Vec::new(),
@@ -75,6 +97,7 @@ impl SummaryStore {
     /// Drops the summary, and ignores the summaries of all requests that were sent until now.
     pub(super) fn reset(&mut self) {
         self.lease = None;
+        self.previous = None;
         self.cookie += 1;
         self.summary.clear();
     }
@@ -96,6 +119,15 @@ impl SummaryStore {
 
     pub(super) fn summary(&self) -> &[u8] {
         &self.summary
+    }
+
+    fn lease_name(&self) -> Option<LeaseName> {
+        self.lease.map(|(owner, round)| LeaseName::new(owner, round))
+    }
+
+    /// Whether this is the latest lease that this voter has accepted, or the one before it.
+    pub(super) fn knows(&self, lease: LeaseName) -> bool {
+        [self.lease_name(), self.previous].contains(&Some(lease))
     }
 
     /// Handles a request. `is_accepted` is true if the voter has granted the request or is still abstaining.
@@ -122,8 +154,11 @@ impl SummaryStore {
         let is_accepted = is_accepted || is_fresh;
         match vote_request.step {
             Step::Propose if is_accepted && !is_same_lease => {
+                // Only a summary proves that the lease was running. A late proposal of any age can set `lease`.
+                let previous = self.lease_name().filter(|_| !self.summary.is_empty());
                 self.reset();
                 self.lease = Some((owner, vote_request.round));
+                self.previous = previous;
                 self.ticket = vote_request.ticket;
             }
             _ if !is_same_lease || vote_request.ticket <= self.ticket => {}
@@ -151,7 +186,11 @@ impl SummaryStore {
                     saturating_millis(now.since(self.age_measured_from)).saturating_add(self.initial_age);
                 Some(LeaseTrailer { cookie: age.into(), summary: &self.summary })
             }
-            Step::Propose => Some(LeaseTrailer { cookie: self.cookie, summary: &[] }),
+            Step::Propose => {
+                // A leader that has sent a summary has won its election, and no longer needs the name.
+                let previous = self.previous.as_ref().filter(|_| self.summary.is_empty());
+                Some(LeaseTrailer { cookie: self.cookie, summary: previous.map_or(&[], |name| &name.0) })
+            }
             Step::PreVote | Step::Prepare | Step::Release => None,
         }
     }

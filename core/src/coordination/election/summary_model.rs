@@ -7,6 +7,7 @@
 //! - The leader changes the roster by one voter, once a majority has the previous roster (rule E2). The other
 //!   voters adopt it at any later time. A restart loses all state, and may lose the latest roster.
 //! - An old voter, of a release without summaries, ignores trailers and sends none.
+//! - Each leader leaves a final summary, which reaches every later leader (rule E37).
 //! - Time advances only before an election, by a whole lease. Rounds rise, and elections do not overlap.
 //!   `timing_model` has neither restriction.
 
@@ -17,6 +18,7 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::acceptor::{Acceptor, GrantTimes, Owner, VoteRequest};
 use super::proposer::{Progress, Proposer, Stage};
+use super::succession::Succession;
 use super::summary::{Promises, SummaryPublisher, SummaryStore};
 use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
@@ -62,6 +64,7 @@ struct Leader {
     node: usize,
     proposer: Proposer,
     promises: Promises,
+    succession: Succession,
     publisher: SummaryPublisher,
     /// Whether the leader's summary includes the model's only lock, or `None` if the leader has no summary.
     counts_lock: Option<bool>,
@@ -92,6 +95,12 @@ struct State {
     /// Whether the summary that a new leader has just inherited includes the lock, or `None` if none was
     /// inherited.
     inherited: Option<bool>,
+    /// The process that has won the latest election.
+    winner: Owner,
+    /// The owner and the round of each lease whose final summary omits the lock.
+    ended_without_lock: Vec<(Owner, u64)>,
+    /// Whether a new leader has just accepted one of those summaries.
+    is_freed: bool,
     budget: Budget,
 }
 
@@ -146,6 +155,7 @@ impl Leader {
             node,
             proposer: Proposer::new(highest_round, 0),
             promises: Promises::default(),
+            succession: Succession::default(),
             publisher: SummaryPublisher::default(),
             counts_lock: None,
             version: 0,
@@ -215,6 +225,8 @@ impl World {
         let sent = leader.proposer.request(vote.ticket)?.sent;
         if matches!(leader.proposer.stage, Stage::Prepare(_)) && vote.granted {
             leader.promises.add(vote.ticket, sent, trailer);
+        } else if matches!(leader.proposer.stage, Stage::Propose(_)) && vote.granted {
+            leader.succession.on_vote(vote.ticket, trailer);
         }
         match leader.proposer.on_vote(id(to), vote, majority, LEASE, now) {
             Progress::Send(vote_request) => return Some(vote_request),
@@ -262,7 +274,11 @@ impl World {
     fn elect(&self, state: &mut State, node: usize, prepare: NodeSet, propose: NodeSet) -> Option<()> {
         let Proposer { round, stage, .. } = state.leader.proposer;
         let is_released = stage == Stage::Idle && state.voters[node].acceptor.promised > round;
+        if !state.is_held {
+            state.ended_without_lock.push((state.winner, round));
+        }
         state.leader = Leader::new(node, round);
+        state.winner = Owner { id: id(node), boot: state.voters[node].boot };
 
         let vote_request = state.leader.proposer.stand(Some(if is_released { round } else { 0 }), state.now);
         let vote_request = self.send(state, vote_request, prepare)?;
@@ -273,6 +289,7 @@ impl World {
         let inherited = if self.is_legacy(node) { None } else { inherited };
         state.inherited = inherited.map(|inherited| inherited.summary.counters().next().is_some());
         state.leader.counts_lock = state.inherited;
+        state.is_freed = state.deliver_final_summaries() && !self.is_legacy(node);
         Some(())
     }
 
@@ -315,6 +332,18 @@ impl World {
 }
 
 impl State {
+    /// Returns whether the new leader accepts a final summary that omits the lock.
+    fn deliver_final_summaries(&mut self) -> bool {
+        let mut succession = core::mem::take(&mut self.leader.succession);
+        let store = &self.voters[self.leader.node].summary_store;
+
+        self.ended_without_lock.iter().any(|&(owner, round)| {
+            let release = VoteRequest { step: Step::Release, ticket: 0, round, ended: round, term: None };
+            succession.on_request(owner, release, &LockSummary::default().encode(), store);
+            succession.take_final_summary().is_some()
+        })
+    }
+
     fn adopt(&mut self, node: usize) {
         self.voters[node].roster = self.roster;
         self.voters[node].summary_store.reset();
@@ -341,6 +370,9 @@ impl Model for World {
                 sent: Vec::new(),
                 is_held: false,
                 inherited: None,
+                winner: Owner { id: NodeId::NOBODY, boot: 0 },
+                ended_without_lock: Vec::new(),
+                is_freed: false,
                 budget: self.budget,
             };
 
@@ -392,7 +424,8 @@ impl Model for World {
             let sets = self.receivers(state, node).filter(|set| nodes(*set).count() + 1 == majority);
             for (prepare, propose) in sets.clone().flat_map(|one| sets.clone().map(move |other| (one, other)))
             {
-                // In the final election, the choice of voters for the Propose does not affect the result.
+                // The inheritance depends only on the voters of the Prepare, and the final summary only on those
+                // of the Propose. The final election therefore needs no mixed pairs.
                 if elections > 1 || prepare == propose {
                     let waits = [LEASE, Duration::ZERO].into_iter().take(if leads { 1 } else { 2 });
                     actions.extend(waits.map(|after| Action::Elect { node, after, prepare, propose }));
@@ -402,7 +435,7 @@ impl Model for World {
     }
 
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
-        let mut state = State { inherited: None, ..last.clone() };
+        let mut state = State { inherited: None, is_freed: false, ..last.clone() };
         match action {
             Action::Renew { counts_lock, to } => {
                 state.budget.renewals -= 1;
@@ -446,6 +479,12 @@ impl Model for World {
             Property::always("a held lock is inherited", |_, state: &State| {
                 !state.is_held || state.inherited != Some(false)
             }),
+            Property::always("no final summary frees a held lock", |_, state: &State| {
+                !state.is_held || !state.is_freed
+            }),
+            Property::sometimes("a final summary frees an inherited lock", |_, state: &State| {
+                state.is_freed && state.inherited == Some(true)
+            }),
             Property::sometimes("the last leader inherits a held lock", |world: &Self, state: &State| {
                 state.is_finished(world) && state.is_held && state.inherited == Some(true)
             }),
@@ -479,6 +518,7 @@ impl State {
             self.sent.clear();
         }
         if self.budget.elections == 0 {
+            self.ended_without_lock.clear();
             for voter in &mut self.voters {
                 *voter = Voter::new(0, 0, voter.roster, Time::ZERO);
             }
@@ -541,4 +581,12 @@ fn successor_inherits_held_lock_when_voter_is_added() {
 fn successor_inherits_held_lock_when_voter_is_removed_or_replaced() {
     check(&[0b111, 0b011], 0, [2, 1, 1, 1]);
     check(&[0b0111, 0b0011, 0b1011], 0, [3, 0, 1, 1]);
+}
+
+// Rule E37.
+#[test]
+#[ignore = "long"]
+fn final_summary_is_ignored_if_another_lease_lay_in_between() {
+    check(&[0b111], 0, [1, 1, 1, 2]);
+    check(&[0b111, 0b011], 0, [2, 0, 0, 2]);
 }

@@ -1,5 +1,5 @@
 //! An exhaustive check of the rules that depend on time, in combination: terms (rule E26), lapsing promises
-//! (rule E29) and ageing summaries (rule E30).
+//! (rule E29), ageing summaries (rule E30) and final summaries (rule E37).
 //!
 //! It complements `summary_model`, which has roster changes but coarse time. Here a lease has three ticks,
 //! time can pass between any two steps, and elections overlap with each other and with the running lease.
@@ -15,6 +15,7 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use super::acceptor::{Acceptor, GrantTimes, Owner, Vote, VoteRequest};
 use super::proposer::{Progress, Proposer, Stage};
+use super::succession::Succession;
 use super::summary::{Inherited, Promises, SummaryPublisher, SummaryStore};
 use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
@@ -55,6 +56,7 @@ struct Node {
 struct Candidate {
     proposer: Proposer,
     promises: Promises,
+    succession: Succession,
     publisher: SummaryPublisher,
     /// The next step of the election, which has not reached a voter yet.
     next: Option<VoteRequest>,
@@ -81,6 +83,8 @@ struct State {
     /// The latest time at which a leader could renew the lock.
     led_until: Time,
     latest_token: u64,
+    /// Whether a successor of node 0 has granted or renewed the lock.
+    has_successor_granted: bool,
     budget: Budget,
     /// The outcome of the last step.
     outcome: Option<Outcome>,
@@ -222,6 +226,7 @@ impl World {
             is_held: false,
             led_until: Time::ZERO,
             latest_token: 0,
+            has_successor_granted: false,
             budget: Budget { elections: 2, renewals: 3, ..self.budget },
             outcome: None,
         };
@@ -253,6 +258,7 @@ impl State {
         self.nodes[node].candidate = Some(Candidate {
             proposer,
             promises: Promises::default(),
+            succession: Succession::default(),
             publisher: SummaryPublisher::default(),
             next: None,
             counts_lock: false,
@@ -288,6 +294,8 @@ impl State {
         let sent = candidate.proposer.request(vote.ticket)?.sent;
         if matches!(stage, Stage::Prepare(_)) && vote.granted {
             candidate.promises.add(vote.ticket, sent, trailer);
+        } else if matches!(stage, Stage::Propose(_)) && vote.granted {
+            candidate.succession.on_vote(vote.ticket, trailer);
         }
 
         match candidate.proposer.on_vote(owner(voter).id, vote, 2, LEASE, self.now) {
@@ -295,17 +303,31 @@ impl State {
             Progress::Send(vote_request) => candidate.next = Some(vote_request),
             Progress::Won { .. } if matches!(stage, Stage::Propose(_)) => {
                 let inherited = core::mem::take(&mut candidate.promises).take(LEASE, self.now);
-                self.outcome = self.check_election(round, inherited);
+                let succession = core::mem::take(&mut candidate.succession);
+                self.outcome =
+                    self.check_succession(node, succession).or(self.check_election(round, inherited));
                 self.latest_token = round;
                 self.led_until = self.now;
             }
             Progress::Won { sent, .. } => {
                 candidate.publisher.on_granted(vote.ticket, sent, LEASE, self.now);
-                self.is_held |=
-                    candidate.counts_lock && candidate.publisher.acknowledged() == candidate.version;
+                let grants = candidate.counts_lock && candidate.publisher.acknowledged() == candidate.version;
+                self.is_held |= grants;
+                self.has_successor_granted |= grants && node != 0;
             }
         }
         Some(())
+    }
+
+    /// Offers the final summary of node 0 to a new leader.
+    fn check_succession(&self, node: usize, mut succession: Succession) -> Option<Outcome> {
+        let round = LOCK_TOKENS;
+        let release = VoteRequest { step: Step::Release, ticket: 0, round, ended: round, term: None };
+        let summary = LockSummary::default().encode();
+        succession.on_request(owner(0), release, &summary, &self.nodes[node].summary_store);
+
+        succession.take_final_summary()?;
+        self.has_successor_granted.then_some(Outcome::LockOmitted)
     }
 
     fn check_election(&self, round: u64, inherited: Option<Inherited>) -> Option<Outcome> {

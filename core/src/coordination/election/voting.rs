@@ -134,6 +134,8 @@ impl Election {
         let vote = self.acceptor.on_request(owner, vote_request, times, cx.now);
         let is_accepted = vote.is_some_and(|vote| vote.granted) || cx.now < self.acceptor.abstains_until;
         self.summary_store.on_request(owner, vote_request, is_accepted, trailer, cx.now + times.whole);
+        self.succession.on_request(owner, vote_request, trailer.summary, &self.summary_store);
+        self.repeat_final_release(request, peers, cx);
         let Some(mut vote) = vote else { return false };
 
         if vote_request.step == Step::Propose && vote.granted {

@@ -141,6 +141,11 @@ impl LockRequest {
         self.until = until;
     }
 
+    /// Whether the next [`entry`](Self::entry) asks for the lock.
+    pub(super) const fn awaits_grant(&self) -> bool {
+        matches!(self.state, Some(LockState::Waiting { .. })) && self.released.is_none()
+    }
+
     pub(super) const fn is_stopping(&self) -> bool {
         matches!(self.state, Some(LockState::Lost { .. }))
     }

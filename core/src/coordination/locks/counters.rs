@@ -144,6 +144,24 @@ impl Counters {
         locks.count == 0 && self.unclaimed.remove(&index).is_some()
     }
 
+    /// Lowers the inherited counts to those of the previous leader's final summary. `claims` has the counter of
+    /// each lock that was claimed from this leader, which that summary counts too (rule E37).
+    pub(super) fn lower_inherited(&mut self, summary: &LockSummary, claims: impl Iterator<Item = u16>) {
+        let mut counts: BTreeMap<u16, u8> =
+            summary.counters().map(|(index, counter)| (index, counter.count)).collect();
+        for index in claims {
+            if let Some(count) = counts.get_mut(&index).filter(|count| **count < Counter::SATURATED) {
+                *count = count.saturating_sub(1);
+            }
+        }
+
+        self.has_changed = true;
+        self.unclaimed.retain(|index, locks| {
+            locks.count = locks.count.min(counts.get(index).copied().unwrap_or(0));
+            locks.count > 0
+        });
+    }
+
     /// Changes a lock's reservation in the summary from `before` to `after` lease durations. A value of 0
     /// means that the summary does not include the lock.
     pub(super) fn recount(&mut self, name: &str, index: u16, [before, after]: [u8; 2]) {
@@ -206,10 +224,11 @@ impl Counters {
         settings: &ElectionConfig,
         now: Time,
     ) -> Option<(u64, LockSummary)> {
-        if !core::mem::take(&mut self.has_changed) {
-            return None;
-        }
+        core::mem::take(&mut self.has_changed).then(|| (self.version, self.summary_at(settings, now)))
+    }
 
+    /// Returns the summary of this leader's locks, and of the inherited locks that may be held at `now`.
+    pub(super) fn summary_at(&self, settings: &ElectionConfig, now: Time) -> LockSummary {
         // Add the inherited locks only now, because their remaining time keeps changing. Such locks exist
         // only after a failover.
         let mut summary = self.summary.clone();
@@ -226,7 +245,7 @@ impl Counters {
         if let Some(until) = self.holders_unknown_until.filter(|until| now < *until) {
             summary.saturate(self.len, leases_until(until));
         }
-        Some((self.version, summary))
+        summary
     }
 
     pub(super) fn counted(&self) -> usize {

@@ -52,22 +52,8 @@ impl Locks {
                 self.deadlines.arm(Timer::Sweep, self.reports_wait_at, cx.now);
             }
             None if self.finishes_unlocks(cx.now) => {}
-            None => self.table.end(),
+            None => self.end_table(cx),
         }
-    }
-
-    /// Stops granting and confirming locks, because the lease is about to be released. Returns the time until
-    /// which unlocks may still arrive.
-    ///
-    /// A holder forgets its claim once a leader has confirmed it. If the unlock then missed that leader, the
-    /// successor would wait for the lock to expire (rule E35).
-    pub(crate) const fn begin_closing(&mut self) -> Time {
-        self.is_closing = true;
-        self.expects_unlocks_until
-    }
-
-    pub(super) fn finishes_unlocks(&self, now: Time) -> bool {
-        self.is_closing && now < self.expects_unlocks_until
     }
 
     /// Returns this leader's wait for the locks of its predecessors.
@@ -138,7 +124,7 @@ impl Locks {
         }
 
         if core::mem::take(&mut self.table.needs_sweep) {
-            self.deadlines.arm_by(Timer::Sweep, cx.now + SWEEP_DELAY, cx.now);
+            self.sweep_soon(cx);
         }
         self.respond_all(responses, peers, cx);
     }
@@ -166,6 +152,10 @@ impl Locks {
             .entry(requester)
             .or_insert_with(|| Batches::new(cx.config))
             .add(self.table.response(requester, entry));
+    }
+
+    pub(super) fn sweep_soon(&mut self, cx: &Ctx<'_>) {
+        self.deadlines.arm_by(Timer::Sweep, cx.now + SWEEP_DELAY, cx.now);
     }
 
     /// Removes expired entries, and grants the locks that become free.

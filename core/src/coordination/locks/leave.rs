@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::counters::Reservation;
+use super::succession::UnclaimedGrants;
 use super::{LockState, Locks, Timer, stop_grace};
 use crate::api::register::Fence;
 use crate::base::time::Time;
@@ -40,6 +41,7 @@ impl Locks {
         self.abandon_all(peers, cx);
         self.requests.clear();
         self.is_leaving = false;
+        self.unclaimed_grants = UnclaimedGrants::default();
         self.deadlines.clear();
     }
 
@@ -61,6 +63,7 @@ impl Locks {
     pub(crate) fn on_generation_replaced(&mut self, cx: &mut Ctx<'_>) {
         // The former leader stays known until the end of this event, and may get one more request.
         self.valid_from = cx.now + Duration::from_nanos(1);
+        self.unclaimed_grants = UnclaimedGrants::default();
         self.lose_all(cx);
     }
 

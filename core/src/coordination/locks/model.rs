@@ -6,6 +6,7 @@
 //! - A successor inherits no summary, the acknowledged one, the latest one, or its maximum with older ones.
 //!   The model in `election/summary_model.rs` checks that the voters never report less.
 //! - A leader that resigns first applies further unlocks, but grants and confirms nothing (rule E35).
+//! - A former leader computes its final summary at any later time, and may repeat its grants (rule E37).
 //! - An old leader, of a release without summaries, ignores TTLs and grants without an acknowledgement.
 
 use alloc::collections::BTreeSet;
@@ -58,6 +59,7 @@ struct World {
     budget: Budget,
     has_legacy_leaders: bool,
     has_hand_overs: bool,
+    has_final_summaries: bool,
     /// How many times the leader repeats a grant that the requester has not acknowledged. With 0, it never
     /// repeats a grant.
     grant_repeats: u8,
@@ -88,6 +90,8 @@ enum Observation {
 struct State {
     now: Time,
     table: LockTable,
+    /// The table of the previous leader, until its final summary has arrived.
+    former_table: Option<LockTable>,
     is_legacy: bool,
     /// Whether the leader has stepped down, but has not released its lease yet.
     is_closing: bool,
@@ -129,6 +133,7 @@ enum Step {
     Deliver(Message),
     Acknowledge,
     Close,
+    FinalSummary,
     FailOver(Inheritance),
     Tick,
 }
@@ -273,6 +278,14 @@ impl World {
         }
     }
 
+    fn deliver_final_summary(&self, state: &mut State) {
+        let Some(mut former) = state.former_table.take() else { return };
+        state.table.on_final_summary(&former.final_summary(&SETTINGS));
+        for name in state.table.names_to_sweep(state.now) {
+            self.grant(state, &name);
+        }
+    }
+
     fn tick(&self, state: &mut State) {
         state.now = state.now + LEASE;
         for request in &mut state.requests {
@@ -299,7 +312,13 @@ impl World {
                 state.is_closing = true;
                 state.table.cancel_pending_grants();
             }
-            Step::FailOver(inheritance) => state.fail_over(inheritance),
+            Step::FinalSummary => self.deliver_final_summary(state),
+            Step::FailOver(inheritance) => {
+                if self.has_final_summaries {
+                    state.keep_former_table();
+                }
+                state.fail_over(inheritance);
+            }
             Step::Tick => self.tick(state),
         }
 
@@ -317,6 +336,15 @@ impl World {
 }
 
 impl State {
+    fn keep_former_table(&mut self) {
+        for (requester, grant) in self.table.unclaimed_grants() {
+            let member = member_of(requester);
+            let sent = Time::from_nanos(requester.sent);
+            self.delayed.insert(Message { member, lease: 0, sent, ttl: LONG_TTL, entry: fields(grant) });
+        }
+        self.former_table = Some(self.table.clone());
+    }
+
     fn fail_over(&mut self, inheritance: Inheritance) {
         let acknowledged = self.acknowledged.take();
         let latest = self.latest.take().map(|(_, summary)| summary);
@@ -353,6 +381,7 @@ impl Model for World {
         let mut state = State {
             now: Time::ZERO + LEASE,
             table,
+            former_table: None,
             is_legacy: self.has_legacy_leaders,
             is_closing: false,
             leads_since: Time::ZERO,
@@ -395,6 +424,9 @@ impl Model for World {
             }
         }
         steps.extend(state.delayed.iter().copied().map(Step::Deliver));
+        if state.former_table.is_some() {
+            steps.push(Step::FinalSummary);
+        }
         if ticks > 0 {
             steps.push(Step::Tick);
         }
@@ -423,7 +455,7 @@ impl Model for World {
             Step::Repeat(_) => state.budget.repeats -= 1,
             Step::FailOver(_) => state.budget.successors -= 1,
             Step::Tick => state.budget.ticks -= 1,
-            Step::Deliver(_) | Step::Acknowledge | Step::Close => {}
+            Step::Deliver(_) | Step::Acknowledge | Step::Close | Step::FinalSummary => {}
         }
 
         self.apply(&mut state, step);
@@ -464,7 +496,14 @@ impl Model for World {
 fn check(members: &'static [Member], budget: [u8; 5], has_legacy_leaders: bool, grant_repeats: u8) {
     let [commands, repeats, delays, successors, ticks] = budget;
     let budget = Budget { commands, repeats, delays, successors, ticks };
-    search(World { members, budget, has_legacy_leaders, has_hand_overs: false, grant_repeats });
+    search(World {
+        members,
+        budget,
+        has_legacy_leaders,
+        has_hand_overs: false,
+        has_final_summaries: false,
+        grant_repeats,
+    });
 }
 
 fn search(world: World) {
@@ -526,6 +565,25 @@ fn locks_stay_exclusive_if_a_resigned_leader_applies_unlocks() {
         budget,
         has_legacy_leaders: false,
         has_hand_overs: true,
+        has_final_summaries: false,
         grant_repeats: 8,
     });
+}
+
+// Rule E37.
+#[test]
+#[ignore = "long"]
+fn locks_stay_exclusive_with_final_summaries_and_repeated_grants() {
+    const MEMBERS: &[Member] = &[holder("x", LONG_TTL), holder("y", LONG_TTL), waiter("y", SHORT_TTL)];
+    for [commands, repeats, delays, successors, ticks] in [[2, 1, 0, 2, 1], [3, 1, 1, 1, 0], [2, 1, 0, 1, 4]]
+    {
+        search(World {
+            members: MEMBERS,
+            budget: Budget { commands, repeats, delays, successors, ticks },
+            has_legacy_leaders: false,
+            has_hand_overs: false,
+            has_final_summaries: true,
+            grant_repeats: 8,
+        });
+    }
 }

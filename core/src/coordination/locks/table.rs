@@ -42,6 +42,8 @@ pub(super) struct QueueEntry {
     reservation: Reservation,
     /// How many times the process has requested the lock again without acknowledging that it was granted.
     unacknowledged: u8,
+    /// Whether the process has claimed the lock, and so knows of its grant.
+    has_claimed: bool,
     /// The number of grants that the process has missed (rule E23).
     missed_grants: u8,
     /// The process gets no further grant before this time.
@@ -185,6 +187,7 @@ impl QueueEntry {
     fn renew(&mut self, sent: u64, token: u64, limits: Limits, now: Time) {
         let duration = self.reservation.duration;
         if token != 0 {
+            self.has_claimed = true;
             self.unacknowledged = 0;
             self.missed_grants = 0;
             self.skipped_until = Time::ZERO;
@@ -304,6 +307,7 @@ impl LockTable {
                     protected_until: Time::ZERO,
                     reservation,
                     unacknowledged: 0,
+                    has_claimed: token != 0,
                     missed_grants: 0,
                     skipped_until: Time::ZERO,
                     is_standby: false,
@@ -391,6 +395,7 @@ impl LockTable {
         let next = &mut queue.entries[index];
         self.token += 1;
         next.token = self.token;
+        next.has_claimed = false;
         Some(*next)
     }
 
@@ -410,6 +415,37 @@ impl LockTable {
                 queue.count(name, false, &mut self.counters);
             }
         }
+    }
+
+    /// Returns the summary of the locks that were held when the lease ended (rule E37).
+    pub(super) fn final_summary(&mut self, settings: &ElectionConfig) -> LockSummary {
+        self.cancel_pending_grants();
+
+        // This process may have been paused since. An inherited lock that has expired here must still count,
+        // because the successor may have renewed it, and subtracts its claim.
+        self.counters.summary_at(settings, Time::ZERO)
+    }
+
+    /// Stops waiting for the inherited locks that the previous leader's final summary omits.
+    pub(super) fn on_final_summary(&mut self, summary: &LockSummary) {
+        let claimed = self.queues.values().filter(|queue| queue.is_claimed);
+        self.counters.lower_inherited(summary, claimed.map(|queue| queue.counter));
+    }
+
+    /// Returns the grants that may not have arrived, as the responses that this leader may send now.
+    pub(super) fn unclaimed_grants(&self) -> impl Iterator<Item = (Requester, LockEntry<'_>)> {
+        self.queues.iter().filter_map(|(name, queue)| {
+            let holder = queue.entries.iter().find(|queued| queued.token != 0 && !queued.has_claimed)?;
+            let grant = LockEntry {
+                says: LockOp::Holds,
+                wish: holder.requested_at,
+                number: holder.token,
+                age: 0,
+                name,
+            };
+            let may_respond = !holder.is_unconfirmed(self.limits) && !self.counters.is_pending(name);
+            may_respond.then_some((holder.requester, grant))
+        })
     }
 
     /// Returns the end of the holder's reservation.

@@ -1,6 +1,7 @@
 //! Lock tests with a few nodes on a lossless network.
 
 mod restarts;
+mod succession;
 mod waits;
 
 use core::time::Duration;

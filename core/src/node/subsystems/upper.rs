@@ -274,6 +274,7 @@ impl UpperLayers {
         if self.election.delays_release() {
             self.pass_lock_summary_to_election(cx);
         }
+        self.pass_final_summaries(cx);
 
         // Loop, because a sole voter acknowledges the lock summary immediately, and the resulting grants can
         // change the summary again.
@@ -287,6 +288,21 @@ impl UpperLayers {
             if !self.locks_mut(cx).on_acknowledged(version, peers, cx) {
                 break;
             }
+        }
+    }
+
+    /// Passes this node's final summary to the election, and its predecessor's to the lock table (rule E37).
+    fn pass_final_summaries(&mut self, cx: &Ctx<'_>) {
+        // After a pause, the table can end one event before the election releases the lease.
+        if self.election.lease_end().is_none()
+            && let Some((lease, summary)) = self.locks.take_final_summary()
+        {
+            self.election.set_final_summary(lease, &summary);
+        }
+        if self.lease(cx).is_some()
+            && let Some(summary) = self.election.take_predecessor_summary()
+        {
+            self.locks.on_predecessor_summary(&summary, cx);
         }
     }
 
@@ -304,8 +320,11 @@ impl UpperLayers {
     pub(super) fn prepare_handover(&mut self, cx: &mut Ctx<'_>) {
         self.locks_mut(cx).cancel_pending_grants();
         self.pass_lock_summary_to_election(cx);
-        if self.supports_lock_summaries && self.lease(cx).is_some() {
-            self.election.delay_release(self.locks.begin_closing());
+        if self.supports_lock_summaries
+            && self.lease(cx).is_some()
+            && let Some(lease_end) = self.election.lease_end()
+        {
+            self.election.delay_release(self.locks.begin_closing(lease_end, cx));
         }
     }
 

@@ -55,7 +55,7 @@ impl Lan {
 }
 
 /// Returns another lock name that hashes to the same counter of the lock summary as `name`.
-fn colliding_name(name: &str) -> String {
+pub(super) fn colliding_name(name: &str) -> String {
     let counter = |name: &str| hash64(name.as_bytes()) % u64::from(LockSummary::COUNTERS);
     (0..100_000)
         .map(|number| format!("{number}"))
