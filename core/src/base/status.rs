@@ -250,7 +250,7 @@ pub enum LockState {
     },
     /// The lock is lost, because no leader has renewed it within its TTL, or because this node is leaving or
     /// has stopped. Stop the work that the lock protects: another member may acquire the lock a third of the
-    /// TTL later, which is one lease by default.
+    /// [granted TTL](crate::locks::View::granted_ttl) later, which is one lease by default.
     Lost {
         /// The fencing token of the lost lock.
         token: u64,

@@ -63,7 +63,8 @@ pub use read::View;
 /// Returns the grace period of a lock with this time to live (TTL): a third of the TTL.
 ///
 /// A holder that has lost the lock must stop its work within this period. Afterwards, the leader may grant
-/// the lock to another member.
+/// the lock to another member. Pass the [granted TTL](View::granted_ttl), which can be shorter than the requested
+/// one.
 #[must_use]
 pub fn stop_grace(ttl: Duration) -> Duration {
     ttl / 3
@@ -92,6 +93,14 @@ struct ListRequest {
     sent: u64,
     from: String,
     skip: u32,
+}
+
+/// The longest TTL that the leader grants. It is below this node's default if the voters have a shorter lease.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct TtlLimit {
+    ttl: Duration,
+    /// The send time of the latest request whose response has stated the limit.
+    sent: Time,
 }
 
 /// This node's lock requests, and its lock table while it is the leader.
@@ -127,6 +136,7 @@ pub(crate) struct Locks {
     searches: u8,
     last_search_at: Time,
     last_response_at: Time,
+    ttl_limit: TtlLimit,
     /// Responses to requests from before this time are ignored, because they went to another cluster.
     valid_from: Time,
     pacer: pacing::Pacer,
@@ -172,6 +182,7 @@ impl Locks {
             searches: 0,
             last_search_at: Time::ZERO,
             last_response_at: Time::ZERO,
+            ttl_limit: TtlLimit { ttl: Duration::MAX, sent: Time::ZERO },
             valid_from: Time::ZERO,
             pacer: pacing::Pacer::default(),
             list_request: None,
@@ -241,6 +252,29 @@ impl Locks {
     pub(crate) fn validate_ttl(ttl: Duration, config: &Config) -> Result<(), Rejected> {
         let (min, max) = config.lock_ttl_range().into_inner();
         if (min..=max).contains(&ttl) { Ok(()) } else { Err(Rejected::LockTtl { ttl, min, max }) }
+    }
+
+    /// Returns the TTL that the leader grants for a requested one (rule E19).
+    pub(crate) fn granted_ttl(&self, requested: Duration) -> Duration {
+        requested.min(self.ttl_limit.ttl)
+    }
+
+    /// Returns the longest TTL by which requests are timed. The minimum keeps a wrong response from causing a flood.
+    fn renewal_ttl_max(&self, config: &Config) -> Duration {
+        self.ttl_limit.ttl.max(*config.lock_ttl_range().start())
+    }
+
+    /// Adopts the limit in a response, unless the response is outdated.
+    fn follow_ttl_limit(&mut self, limit: TtlLimit, cx: &Ctx<'_>) {
+        if limit.sent < self.ttl_limit.sent {
+            return;
+        }
+
+        if limit.ttl < self.granted_ttl(cx.config.election.lock_ttl()) {
+            // The renewals are due sooner.
+            self.deadlines.arm_by(Timer::Send, cx.now, cx.now);
+        }
+        self.ttl_limit = limit;
     }
 
     fn enqueue(&mut self, name: &str, ttl: Duration, now: Time) -> &mut LockRequest {
@@ -380,11 +414,17 @@ impl Locks {
 
     /// Sends the requests that are due, batched with those that will be due soon.
     fn send_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let ttl_max = self.renewal_ttl_max(cx.config);
         let next = |locks: &Self| {
-            locks.requests.values().map(|request| request.due(Urgency::Now)).fold(Time::MAX, Time::min)
+            locks
+                .requests
+                .values()
+                .map(|request| request.due(Urgency::Now, ttl_max))
+                .fold(Time::MAX, Time::min)
         };
         if next(self) <= cx.now {
-            let due = self.requests.iter().filter(|(_, request)| request.due(Urgency::Soon) <= cx.now);
+            let due =
+                self.requests.iter().filter(|(_, request)| request.due(Urgency::Soon, ttl_max) <= cx.now);
             let names: Vec<String> = due.map(|(name, _)| name.clone()).collect();
             self.send_paced(&names, peers, cx);
         }
@@ -393,6 +433,7 @@ impl Locks {
 
     /// Sends the state of these requests to the leader without pacing, in as many datagrams as needed.
     fn send_now(&mut self, names: &[impl AsRef<str>], peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let ttl_max = self.renewal_ttl_max(cx.config);
         let mut by_terms = BTreeMap::new();
         for name in names.iter().map(AsRef::as_ref) {
             let Some(request) = self.requests.get_mut(name) else { continue };
@@ -404,7 +445,7 @@ impl Locks {
                 request.last_sent = Some(cx.now);
 
                 // The same timer serves all requests, so one request must not postpone it.
-                self.deadlines.arm_by(Timer::Send, request.due(Urgency::Now), cx.now);
+                self.deadlines.arm_by(Timer::Send, request.due(Urgency::Now, ttl_max), cx.now);
                 by_terms
                     .entry(LockTerms { ttl: request.entry_ttl(), is_standby: request.is_standby })
                     .or_insert_with(|| Batches::new(cx.config))
@@ -417,7 +458,7 @@ impl Locks {
                 if terms != LockTerms::ordinary(cx.config.election.lock_ttl()) {
                     LockEntries::put_terms(terms, &mut entries);
                 }
-                self.send(LockEntries::of(&entries), terms.ttl, peers, cx);
+                self.send(LockEntries::of(&entries), terms.ttl.min(ttl_max), peers, cx);
             }
         }
     }
@@ -528,11 +569,12 @@ impl Locks {
 
     /// Applies the leader's response for one name. Returns whether the next request must follow immediately.
     fn on_response(&mut self, sent: Time, ttl: Duration, entry: LockEntry<'_>, cx: &mut Ctx<'_>) -> bool {
+        self.follow_ttl_limit(TtlLimit { ttl, sent }, cx);
         let Some(request) = self.requests.get_mut(entry.name) else { return false };
 
         // A lock's TTL starts when the request is sent, so a lock that is granted late must be renewed
         // immediately.
-        let is_old = cx.now.since(sent) > request.ttl / 12;
+        let is_old = cx.now.since(sent) > request.ttl.min(ttl) / 12;
         let previous = *request;
         let state = match request.on_response(entry, sent, ttl, cx.now) {
             ResponseOutcome::Nothing => return false,

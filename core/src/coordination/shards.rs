@@ -205,7 +205,7 @@ impl Shards {
         for (lock, state) in services.locks.take_internal_changes() {
             let Some((name, shard)) = record::parse_lock(&lock) else { continue };
             if let Some(set) = self.sets.get_mut(name) {
-                set.on_lock(shard, state, cx);
+                set.on_lock(shard, state, services.locks, cx);
                 self.version += 1;
             }
         }

@@ -136,6 +136,13 @@ impl CheckContext<'_> {
         self.nodes.node(index)
     }
 
+    /// Returns the TTL on which the application of a process may rely. `requested` is `None` for its default.
+    pub(crate) fn granted_ttl(&self, index: Index, requested: Option<Duration>) -> Duration {
+        let node = self.node(index);
+        let requested = requested.unwrap_or(node.map_or(self.config, Node::config).election.lock_ttl());
+        node.map_or(requested, |node| node.locks().granted_ttl(requested))
+    }
+
     /// Returns whether a process has joined and is up, and its node has not stopped. Only such a process
     /// updates its view.
     pub(super) fn runs(&self, index: Index) -> bool {

@@ -35,7 +35,7 @@ impl<P: Process> Sim<P> {
             let ttl = options.ttl.unwrap_or_else(|| member.config().election.lock_ttl());
             let (token, delay_max) = match change {
                 ShardChange::Release { token } => (token, RELEASE_DELAY_MAX),
-                ShardChange::Lost { token } => (token, ttl / 4),
+                ShardChange::Lost { token } => (token, member.locks().granted_ttl(ttl) / 4),
                 ShardChange::Gained { .. } | _ => continue,
             };
 

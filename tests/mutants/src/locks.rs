@@ -99,8 +99,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE8", "CH5"],
         patches: &[(
             LOCKS,
-            "self.deadlines.arm_by(Timer::Send, request.due(Urgency::Now)",
-            "self.deadlines.arm(Timer::Send, request.due(Urgency::Now)",
+            "self.deadlines.arm_by(Timer::Send, request.due(Urgency::Now,",
+            "self.deadlines.arm(Timer::Send, request.due(Urgency::Now,",
         )],
         by: By::Unit("coordination::locks::tests::frequent_requests_do_not_starve_renewal_of_held_lock"),
     },

@@ -119,7 +119,8 @@ pub enum ShardChange {
         token: u64,
     },
     /// The shard is lost: its lock has expired, it was not released in time, or this member is leaving. Stop
-    /// the work within a third of the lock's TTL, and then release the shard.
+    /// the work within a third of the lock's [granted TTL](crate::locks::View::granted_ttl), and then release
+    /// the shard.
     Lost {
         /// The fencing token, which is no longer valid.
         token: u64,

@@ -115,8 +115,8 @@ impl LockRequest {
 
     /// Returns the next transmission time: a sixth of the TTL after a response, or sooner without a response.
     /// With `Urgency::Soon`, returns the time from which the request may be batched with others.
-    pub(super) fn due(&self, urgency: Urgency) -> Time {
-        let period = self.entry_ttl() / if urgency == Urgency::Soon { 2 } else { 1 };
+    pub(super) fn due(&self, urgency: Urgency, ttl_max: Duration) -> Time {
+        let period = self.entry_ttl().min(ttl_max) / if urgency == Urgency::Soon { 2 } else { 1 };
         let after = |time: Option<Time>, wait| time.map_or(Time::ZERO, |time| time + wait);
         if self.is_stopping() || self.is_queued {
             Time::MAX

@@ -86,7 +86,7 @@ impl Locks {
                 && is_affected(name, token)
             {
                 self.changes.report(name, request, LockState::Lost { token }, cx);
-                request.stop(token, cx.now + stop_grace(request.ttl));
+                request.stop(token, cx.now + stop_grace(request.ttl.min(self.ttl_limit.ttl)));
                 self.deadlines.arm_by(Timer::Expire, request.deadline(), cx.now);
             }
         }

@@ -141,7 +141,7 @@ impl Locks {
             if !names.is_empty()
                 && let Some(ttl) = self.pacer.shortest_ttl
             {
-                self.pacer.on_sent(ttl, window, cx.now);
+                self.pacer.on_sent(ttl.min(self.renewal_ttl_max(cx.config)), window, cx.now);
                 self.send_now(&names, peers, cx);
             }
         }

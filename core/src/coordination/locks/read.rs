@@ -92,6 +92,15 @@ impl<'a> View<'a> {
         self.locks.requests.get(name).map(|request| request.ttl)
     }
 
+    /// Returns the TTL that the leader grants to a lock or a shard with the `requested` TTL.
+    ///
+    /// It is shorter if the voters have a shorter `election.lease` than this node. A holder must take its
+    /// [time to stop](super::stop_grace) from this value, which is known from the grant on, also after a loss.
+    #[must_use]
+    pub fn granted_ttl(self, requested: Duration) -> Duration {
+        self.locks.granted_ttl(requested)
+    }
+
     /// Returns the longest time for which the leader may still hold back a free lock, because an earlier
     /// leader may have granted it. This is the reason if the leader has [responded](Self::is_answered)
     /// without a holder.

@@ -20,7 +20,7 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::config::Config;
 use crate::context::Ctx;
-use crate::locks::{LockState, stop_grace};
+use crate::locks::{LockState, Locks, stop_grace};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Shard {
@@ -201,7 +201,7 @@ impl OpenSet {
         services.locks.unlock_all(&names, services.membership.peers(), cx);
     }
 
-    pub(super) fn on_lock(&mut self, number: u16, state: LockState, cx: &mut Ctx<'_>) {
+    pub(super) fn on_lock(&mut self, number: u16, state: LockState, locks: &Locks, cx: &mut Ctx<'_>) {
         let Some(shard) = self.shards.get(&number).copied() else { return };
         let next = match (shard, state) {
             (Shard::Waiting { owner, .. }, LockState::Waiting { holder }) => {
@@ -215,7 +215,8 @@ impl OpenSet {
             (Shard::Owned { token } | Shard::Releasing { token, .. }, LockState::Lost { .. }) => {
                 self.last_disruption = cx.now;
                 self.notify(number, ShardChange::Lost { token }, cx);
-                Shard::Stopping { token, until: cx.now + self.stop_grace(), is_held: false }
+                let until = cx.now + stop_grace(locks.granted_ttl(self.longest_ttl));
+                Shard::Stopping { token, until, is_held: false }
             }
             (Shard::Stopping { token, until, .. }, LockState::Lost { .. }) => {
                 Shard::Stopping { token, until, is_held: false }
@@ -227,7 +228,7 @@ impl OpenSet {
         self.schedule_review(cx);
     }
 
-    /// Returns how long the application has to stop its work: a third of the longest TTL used so far. The
+    /// Returns how long a lock is renewed while its work stops: a third of the longest TTL used so far. The
     /// set's current TTL is not used, because a lock may have been requested with a different TTL.
     pub(super) fn stop_grace(&self) -> Duration {
         stop_grace(self.longest_ttl)

@@ -53,7 +53,7 @@ impl TimeToStop {
         cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         cx.count_evaluation();
-        let ttl = self.ttls.get(&(node, name.to_owned())).copied().unwrap_or(cx.config.election.lock_ttl());
+        let ttl = cx.granted_ttl(node, self.ttls.get(&(node, name.to_owned())).copied());
         let holder =
             Holder { node, token, ttl, has_crashed: false, stops_by: stops_by(Duration::ZERO, ttl, cx) };
 

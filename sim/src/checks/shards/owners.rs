@@ -115,8 +115,7 @@ impl Check<CheckContext<'_>> for TimeToFinish {
             Some((node, key, ShardChange::Lost { token })) => {
                 let settings = &cx.config.election;
                 let set = cx.node(node).and_then(|node_state| node_state.shards(&key.1));
-                let time =
-                    set.map_or(Duration::ZERO, |set| set.options().ttl.unwrap_or(settings.lock_ttl()) / 3);
+                let time = set.map_or(Duration::ZERO, |set| cx.granted_ttl(node, set.options().ttl) / 3);
                 let time = (time / MILLION * (MILLION - settings.drift_ppm)).saturating_sub(LATENESS_MAX);
 
                 // An owner that adopts another generation loses the shard of its former generation.

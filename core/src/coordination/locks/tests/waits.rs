@@ -415,3 +415,25 @@ fn sole_voter_discards_its_lock_summary_if_it_rejoins_after_five_leases() {
     lan.command(1, Command::Join { seeds: Vec::new() });
     assert!(lan.millis_to_lock(1, "x") > RESERVATION_MS);
 }
+
+// Rule E19.
+#[test]
+fn holder_with_a_longer_lease_renews_and_stops_by_the_granted_ttl() {
+    let mut lan = cluster();
+    let mut config = lease_config();
+    config.election.lease *= 8;
+    lan.start(boot(5, 1), &config);
+    lan.run(2_000);
+
+    lan.millis_to_lock(5, "x");
+    lan.run(RESERVATION_MS);
+    assert_eq!(lan.holder("x").map(|(id, _)| id), Some(5));
+
+    // The application never unlocks, so the leave releases the lock after the time to stop.
+    lan.command(5, Command::Leave { within: Duration::from_secs(60) });
+    let elapsed = lan.millis_to_lock(1, "x");
+    assert!((5_000..5_500).contains(&elapsed), "{elapsed} ms");
+
+    let granted = |secs| lan.nodes[&5].locks().granted_ttl(Duration::from_secs(secs)).as_secs();
+    assert_eq!([3, 120].map(granted), [3, 15]);
+}
