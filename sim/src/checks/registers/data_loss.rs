@@ -54,7 +54,7 @@ pub(crate) struct DataLoss {
     has_forced_old_release: bool,
     /// Whether a recovery has completed since then, in a cluster with one roster.
     has_recovered: bool,
-    /// Whether a majority of some replica set has been damaged at the same time.
+    /// Whether a majority of some replica set, or every voter, has been damaged at the same time.
     has_damaged_majority: bool,
     /// Whether a second table may serve beside the first, until an operator has chosen one of them.
     may_have_two_tables: bool,
@@ -89,6 +89,8 @@ impl DataLoss {
                 if self.stored.remove(&node) {
                     self.on_stored(nodes.node(node)?);
                 }
+                self.has_damaged_majority |=
+                    nodes.node(node).is_some_and(|node| self.has_lost_all_voters(node));
                 return self.excuse_uninformed_leader(node, nodes);
             }
             Happening::Command { command, .. } => {
@@ -210,6 +212,15 @@ impl DataLoss {
         self.has_damaged_majority |= self.replica_sets.iter().any(|set| damaged(set) > set.len() / 2);
     }
 
+    /// Returns whether a copy of the table was destroyed, and all voters in this voter's roster are damaged. They
+    /// can be a minority of the replica set, which lags behind the roster, but none of them knows that set.
+    fn has_lost_all_voters(&self, node: &Node) -> bool {
+        self.damaged.contains_key(&node.id())
+            && self.destroyed.contains(&node.quorum().life().origin())
+            && node.quorum().votes(node.id())
+            && voters_of(node).iter().all(|id| self.damaged.contains_key(id))
+    }
+
     fn on_stored(&mut self, node: &Node) {
         let own = node.registers().replicas().into_iter().find(|replica| replica.id == node.id());
         let Some(own) = own.filter(|own| own.version.is_some() && !own.is_foreign) else { return };
@@ -269,6 +280,23 @@ fn all_share_roster(leader: &Node, nodes: &dyn Nodes) -> bool {
 mod tests {
     use super::Damage::{Restored, Wiped};
     use super::*;
+    use crate::checks::election::fixture::leader;
+
+    #[test]
+    fn wiped_sole_voter_needs_a_recovery_although_it_is_half_of_the_replica_set() {
+        let (voter, _) = leader(1, core::time::Duration::ZERO);
+        let is_lost = |had_table: bool, memory| {
+            let mut loss = DataLoss::default();
+            loss.replica_sets.insert(vec![voter.id(), NodeId(2)]);
+            loss.holders.extend(had_table.then(|| (voter.id(), voter.quorum().life().origin())));
+            loss.on_restart(&voter, memory);
+            loss.has_lost_all_voters(&voter)
+        };
+
+        assert!(is_lost(true, Memory::Amnesia));
+        assert!(!is_lost(true, Memory::Disk));
+        assert!(!is_lost(false, Memory::Amnesia));
+    }
 
     #[test]
     fn only_damage_that_no_replica_can_notice_is_exempt() {
