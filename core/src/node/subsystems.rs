@@ -231,7 +231,7 @@ impl Subsystems {
                 Trust::Unknown | Trust::Member | Trust::Validated => &mut cx.stats.ignored_unknown_sender,
             };
             *counter += 1;
-            return;
+            return self.layers.coordination.on_untrusted_message(self, arrival.peer(), message);
         }
 
         let from = arrival.peer();

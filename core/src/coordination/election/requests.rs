@@ -99,6 +99,13 @@ impl Election {
         self.succession.take_final_summary()
     }
 
+    /// Keeps the final summary in the request of a process that has left. The request gets no vote.
+    pub(crate) fn on_request_after_leave(&mut self, id: NodeId, request: LeaseAsk, summary: &[u8]) {
+        let LeaseAsk { step, ticket, round, boot, ended, .. } = request;
+        let request = VoteRequest { step, ticket, round, ended, term: None };
+        self.succession.on_request(Owner { id, boot }, request, summary, &self.summary_store);
+    }
+
     /// Sets the final summary of a lease that has ended without a hand-over.
     pub(crate) fn set_final_summary(&mut self, lease: u64, summary: &LockSummary) {
         if let Some(release) = &mut self.final_release

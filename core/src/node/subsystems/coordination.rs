@@ -112,6 +112,17 @@ impl CoordinationLayer for Present {
         }
     }
 
+    fn on_untrusted_message(&self, node: &mut Subsystems, from: Peer, message: &Message<'_>) {
+        // A leave can overtake the release of the lease (rule E37).
+        let peers = node.membership.peers();
+        if let Message::WithSummary(wire::Election::LeaseAsk(request), trailer) = *message
+            && peers.boot_of_left_member(from.id) == Some(request.boot)
+            && peers.addr(from.id) == Some(from.addr)
+        {
+            node.upper.get_mut().election.on_request_after_leave(from.id, request, trailer.summary);
+        }
+    }
+
     fn on_signal(&self, upper: &mut UpperLayers, signal: Signal, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         match signal {
             Signal::Started => upper.election.on_started(peers.epoch(), cx),

@@ -254,6 +254,9 @@ pub(super) trait CoordinationLayer: Sync + RefUnwindSafe {
         cx.stats.ignored_unknown += 1;
     }
 
+    /// Looks for the final summary of a leader that has left, in a message that is otherwise ignored.
+    fn on_untrusted_message(&self, node: &mut Subsystems, from: Peer, message: &Message<'_>) {}
+
     fn on_signal(&self, upper: &mut UpperLayers, signal: Signal, peers: Peers<'_>, cx: &mut Ctx<'_>) {}
 
     /// Informs the roster before its timers run. Returns the fencing token if this node leads.

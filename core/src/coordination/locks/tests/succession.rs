@@ -5,7 +5,9 @@ use core::time::Duration;
 use super::waits::colliding_name;
 use super::{cluster, pause};
 use crate::api::command::Command;
+use crate::api::event::Event;
 use crate::lan::{Lan, addr};
+use crate::wire::{Kind, describe};
 
 /// An outage that ends the lease of 5 s.
 const OUTAGE_MS: u64 = 5_100;
@@ -136,5 +138,30 @@ fn unlock_during_a_hand_over_frees_the_lock_even_if_a_voter_misses_the_release()
         }
         lan.lock(1, "x");
         lan.assert_held_soon(1, "x");
+    }
+}
+
+// Rule E37.
+#[test]
+fn final_summary_that_arrives_after_the_leave_counts_only_from_the_leaders_address() {
+    for source in [LEADER, 9] {
+        let mut lan = cluster();
+        lan.lock(LEADER, "x");
+        lan.command(LEADER, Command::Unlock("x".into()));
+        lan.command(LEADER, Command::Leave { within: Duration::ZERO });
+
+        let mut delayed = std::vec::Vec::new();
+        lan.in_flight.retain(|_, (_, to, bytes)| {
+            let is_request =
+                describe(bytes).expect("a valid datagram").kinds().any(|kind| kind == Kind::LeaseAsk);
+            delayed.extend((is_request && *to == addr(2)).then(|| bytes.clone()));
+            !is_request
+        });
+        lan.run(1_000);
+
+        for bytes in &delayed {
+            lan.event(2, Event::Datagram { from: addr(source), bytes });
+        }
+        assert_eq!(lan.millis_to_lock(1, "x") < SOON_MS, source == LEADER);
     }
 }
