@@ -63,8 +63,8 @@ pub use read::View;
 /// Returns the grace period of a lock with this time to live (TTL): a third of the TTL.
 ///
 /// A holder that has lost the lock must stop its work within this period. Afterwards, the leader may grant
-/// the lock to another member. Pass the [granted TTL](View::granted_ttl), which can be shorter than the requested
-/// one.
+/// the lock to another member. Pass the [granted TTL](View::granted_ttl), which can be shorter than the
+/// requested one.
 #[must_use]
 pub fn stop_grace(ttl: Duration) -> Duration {
     ttl / 3
@@ -95,7 +95,8 @@ struct ListRequest {
     skip: u32,
 }
 
-/// The longest TTL that the leader grants. It is below this node's default if the voters have a shorter lease.
+/// The longest TTL that the leader grants. It is below this node's default if the voters have a shorter
+/// lease.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct TtlLimit {
     ttl: Duration,
@@ -259,7 +260,8 @@ impl Locks {
         requested.min(self.ttl_limit.ttl)
     }
 
-    /// Returns the longest TTL by which requests are timed. The minimum keeps a wrong response from causing a flood.
+    /// Returns the longest TTL by which requests are timed. The minimum keeps a wrong response from causing a
+    /// flood.
     fn renewal_ttl_max(&self, config: &Config) -> Duration {
         self.ttl_limit.ttl.max(*config.lock_ttl_range().start())
     }

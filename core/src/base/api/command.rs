@@ -441,10 +441,10 @@ pub enum Command {
     },
     /// Queues for the named lock like [`Lock`](Self::Lock), as a standby for work that never ends.
     ///
-    /// If the holder releases the lock and only standbys wait, the leader prefers the one that has asked last,
-    /// because a rolling update replaces that process last. Otherwise the longest waiter wins, as it does at
-    /// least at every fourth grant.
-    /// A leader of a release before 0.1.5 grants the lock in the order of the requests.
+    /// If the holder releases the lock and only standbys wait, the leader prefers the one that has asked
+    /// last, because a rolling update replaces that process last. Otherwise the longest waiter wins, as it
+    /// does at least at every fourth grant. A leader of a release before 0.1.5 grants the lock in the order
+    /// of the requests.
     #[doc(alias = "singleton")]
     LockAsStandby(String),
 }

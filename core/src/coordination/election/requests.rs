@@ -260,7 +260,8 @@ impl Election {
         self.publish(0, cx);
     }
 
-    /// Sends the release of a lease under which this node can never grant again, and keeps it for the successor.
+    /// Sends the release of a lease under which this node can never grant again, and keeps it for the
+    /// successor.
     fn send_final_release(
         &mut self,
         mut request: OutgoingRequest,

@@ -1,8 +1,8 @@
 //! How a leader decides whether a former leader's final summary applies to it (rule E37).
 //!
 //! The voters' summaries can count locks that nobody holds: grants that were still pending, and releases that
-//! did not reach the voters in time. The final summary omits them. It says nothing about the grants of a later
-//! lease, so only the direct successor may use it.
+//! did not reach the voters in time. The final summary omits them. It says nothing about the grants of a
+//! later lease, so only the direct successor may use it.
 
 use serde::{Deserialize, Serialize};
 
@@ -33,8 +33,8 @@ impl Succession {
         }
     }
 
-    /// Keeps the final summary of a release. A late copy from a much earlier leader must not replace it, so the
-    /// local voter's `store` must know the lease.
+    /// Keeps the final summary of a release. A late copy from a much earlier leader must not replace it, so
+    /// the local voter's `store` must know the lease.
     pub(super) fn on_request(
         &mut self,
         owner: Owner,
@@ -54,8 +54,8 @@ impl Succession {
         }
     }
 
-    /// Takes the final summary of the previous lease. The caller must be the leader, so that the counted votes
-    /// are a majority.
+    /// Takes the final summary of the previous lease. The caller must be the leader, so that the counted
+    /// votes are a majority.
     pub(super) fn take_final_summary(&mut self) -> Option<LockSummary> {
         let (lease, summary) = self.final_summary.take()?;
         (self.predecessor == Some(lease)).then_some(summary)

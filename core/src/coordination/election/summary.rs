@@ -154,7 +154,8 @@ impl SummaryStore {
         let is_accepted = is_accepted || is_fresh;
         match vote_request.step {
             Step::Propose if is_accepted && !is_same_lease => {
-                // Only a summary proves that the lease was running. A late proposal of any age can set `lease`.
+                // Only a summary proves that the lease was running. A late proposal of any age can set
+                // `lease`.
                 let previous = self.lease_name().filter(|_| !self.summary.is_empty());
                 self.reset();
                 self.lease = Some((owner, vote_request.round));

@@ -424,8 +424,8 @@ impl Model for World {
             let sets = self.receivers(state, node).filter(|set| nodes(*set).count() + 1 == majority);
             for (prepare, propose) in sets.clone().flat_map(|one| sets.clone().map(move |other| (one, other)))
             {
-                // The inheritance depends only on the voters of the Prepare, and the final summary only on those
-                // of the Propose. The final election therefore needs no mixed pairs.
+                // The inheritance depends only on the voters of the Prepare, and the final summary only on
+                // those of the Propose. The final election therefore needs no mixed pairs.
                 if elections > 1 || prepare == propose {
                     let waits = [LEASE, Duration::ZERO].into_iter().take(if leads { 1 } else { 2 });
                     actions.extend(waits.map(|after| Action::Elect { node, after, prepare, propose }));

@@ -144,8 +144,8 @@ impl Counters {
         locks.count == 0 && self.unclaimed.remove(&index).is_some()
     }
 
-    /// Lowers the inherited counts to those of the previous leader's final summary. `claims` has the counter of
-    /// each lock that was claimed from this leader, which that summary counts too (rule E37).
+    /// Lowers the inherited counts to those of the previous leader's final summary. `claims` has the counter
+    /// of each lock that was claimed from this leader, which that summary counts too (rule E37).
     pub(super) fn lower_inherited(&mut self, summary: &LockSummary, claims: impl Iterator<Item = u16>) {
         let mut counts: BTreeMap<u16, u8> =
             summary.counters().map(|(index, counter)| (index, counter.count)).collect();

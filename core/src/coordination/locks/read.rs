@@ -95,7 +95,8 @@ impl<'a> View<'a> {
     /// Returns the TTL that the leader grants to a lock or a shard with the `requested` TTL.
     ///
     /// It is shorter if the voters have a shorter `election.lease` than this node. A holder must take its
-    /// [time to stop](super::stop_grace) from this value, which is known from the grant on, also after a loss.
+    /// [time to stop](super::stop_grace) from this value, which is known from the grant on, also after a
+    /// loss.
     #[must_use]
     pub fn granted_ttl(self, requested: Duration) -> Duration {
         self.locks.granted_ttl(requested)

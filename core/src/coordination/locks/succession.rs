@@ -1,5 +1,5 @@
-//! What a leader does at the end of its lease, so that its successor waits only for locks that are held (rules
-//! E35 and E37).
+//! What a leader does at the end of its lease, so that its successor waits only for locks that are held
+//! (rules E35 and E37).
 //!
 //! The final summary omits the locks without a holder. It must count a grant that may have been lost, so the
 //! former leader repeats such grants. Their receivers then claim the locks from the successor.
@@ -49,7 +49,8 @@ impl Locks {
         self.is_closing && now < self.expects_unlocks_until
     }
 
-    /// Drops the table of a lease that has ended. After a hand-over, the release already has the final summary.
+    /// Drops the table of a lease that has ended. After a hand-over, the release already has the final
+    /// summary.
     pub(super) fn end_table(&mut self, cx: &Ctx<'_>) {
         if !self.is_closing && self.supports_ttls {
             self.keep_unclaimed_grants(cx);
@@ -92,8 +93,8 @@ impl Locks {
         }
     }
 
-    /// Sends the unclaimed grants at doubling intervals, until they have expired. Each counts from its original
-    /// request, so a repetition is as safe as a delayed response.
+    /// Sends the unclaimed grants at doubling intervals, until they have expired. Each counts from its
+    /// original request, so a repetition is as safe as a delayed response.
     pub(super) fn repeat_grants(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let age = cx.now.since(self.unclaimed_grants.lease_ended_at);
         if age >= cx.config.election.lock_ttl() {
@@ -112,7 +113,8 @@ impl Locks {
 
     /// Accepts the repeated grants that this node still awaits, and claims them from the current leader.
     ///
-    /// Other requests ignore them. They would take a repetition for the current leader's response to their claim.
+    /// Other requests ignore them. They would take a repetition for the current leader's response to their
+    /// claim.
     pub(super) fn on_repeated_grants(
         &mut self,
         sent: Time,

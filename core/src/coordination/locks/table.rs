@@ -91,8 +91,8 @@ impl Default for Limits {
 /// reservation, and for twice as long after each further miss.
 const SKIP_DOUBLINGS_MAX: u8 = 4;
 
-/// The most grants in a row that may pass over the longest waiter. Two members whose tasks fail and release the
-/// lock would otherwise pass it between them forever (rule E36).
+/// The most grants in a row that may pass over the longest waiter. Two members whose tasks fail and release
+/// the lock would otherwise pass it between them forever (rule E36).
 const OVERTAKES_MAX: u8 = 3;
 
 /// The holder and the waiters of one lock.

@@ -212,8 +212,9 @@ impl DataLoss {
         self.has_damaged_majority |= self.replica_sets.iter().any(|set| damaged(set) > set.len() / 2);
     }
 
-    /// Returns whether a copy of the table was destroyed, and all voters in this voter's roster are damaged. They
-    /// can be a minority of the replica set, which lags behind the roster, but none of them knows that set.
+    /// Returns whether a copy of the table was destroyed, and all voters in this voter's roster are damaged.
+    /// They can be a minority of the replica set, which lags behind the roster, but none of them knows that
+    /// set.
     fn has_lost_all_voters(&self, node: &Node) -> bool {
         self.damaged.contains_key(&node.id())
             && self.destroyed.contains(&node.quorum().life().origin())
