@@ -9,6 +9,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from itertools import cycle
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -97,12 +98,12 @@ class Agent:
 
 
 @contextmanager
-def cluster(binary: Path) -> Iterator[list[Agent]]:
-    """Runs a new cluster. Its logs and state directories are kept after a failure."""
+def cluster(*binaries: Path) -> Iterator[list[Agent]]:
+    """Runs a new cluster with one binary, or one for each agent. Its files are kept after a failure."""
     directory = Path(tempfile.mkdtemp(prefix="bruit-upgrade-"))
     print(f"logs are in {directory}")
     addrs = {name: free_addr() for name in NAMES}
-    agents = [Agent(name, directory, addrs, binary) for name in NAMES]
+    agents = [Agent(name, directory, addrs, binary) for name, binary in zip(NAMES, cycle(binaries))]
 
     try:
         for agent in agents:

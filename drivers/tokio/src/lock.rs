@@ -39,6 +39,15 @@ impl Lock {
         self.inner.ttl()
     }
 
+    /// Returns the time within which the work must stop once the lock is [lost](Self::lost).
+    ///
+    /// It is a third of the TTL, or less if the voters have a shorter `election.lease` than this member. Read it
+    /// after the grant.
+    #[must_use]
+    pub fn time_to_stop(&self) -> Duration {
+        self.inner.time_to_stop()
+    }
+
     /// Returns the name of the lock.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -85,8 +94,8 @@ impl Lock {
         tokio::time::timeout(within, self.wait_until_held()).await.ok().flatten()
     }
 
-    /// Waits until the lock is no longer held. You must then stop the work that the lock protects within a
-    /// third of its [TTL](Self::ttl). By default, that is one lease duration (`election.lease`).
+    /// Waits until the lock is no longer held. You must then stop the work that the lock protects within
+    /// its [time to stop](Self::time_to_stop). By default, that is one lease duration (`election.lease`).
     ///
     /// During that time, no other member and no other local `Lock` can acquire the lock, even if this member
     /// leaves the cluster. Dropping this `Lock` or calling [`wait`](Self::wait) again ends that time early.

@@ -174,15 +174,21 @@ impl Driver {
     /// Starts the grace period of a lost lock. The former holder has a third of the TTL to stop its work.
     pub(super) fn on_lock_lost(&mut self, name: &str) {
         if let Some(user) = self.first_user(name) {
-            self.lock_users.stopping.insert(name.to_owned(), self.clock.now() + self.time_to_stop(user));
+            let deadline = self.clock.now() + self.time_to_stop(self.requested_ttl(user));
+            self.lock_users.stopping.insert(name.to_owned(), deadline);
         }
     }
 
-    fn time_to_stop(&self, user: User) -> Duration {
-        stop_grace(match user.terms {
+    /// Returns the time for which the leader still reserves a lost lock that was requested with this TTL.
+    pub(crate) fn time_to_stop(&self, requested: Duration) -> Duration {
+        stop_grace(self.node.locks().granted_ttl(requested))
+    }
+
+    fn requested_ttl(&self, user: User) -> Duration {
+        match user.terms {
             Terms::Ttl(ttl) => ttl,
             Terms::Singleton => self.node.config().election.lock_ttl(),
-        })
+        }
     }
 
     /// Ends a user whose work may still be running. Its token ends now, and its lock after the time to stop.
@@ -192,7 +198,7 @@ impl Driver {
             return self.end_lock(name, user, out);
         };
 
-        let deadline = self.clock.now() + self.time_to_stop(first);
+        let deadline = self.clock.now() + stop_grace(self.requested_ttl(first));
         self.lock_users.stopping.entry(name.to_owned()).or_insert(deadline);
         if let Some(first) = self.lock_users.queues.get_mut(name).and_then(VecDeque::front_mut) {
             first.is_abandoned = true;
@@ -239,7 +245,7 @@ impl Driver {
 
         // The node waits for a lock during the stop grace, and at least three quarters of the leave. The work
         // must end earlier, so that the release follows it and is still sent.
-        let grace = finish_time(stop_grace(self.node.config().election.lock_ttl()).min(within));
+        let grace = finish_time(self.time_to_stop(self.node.config().election.lock_ttl()).min(within));
         let held = self.lock_users.queues.keys().filter(|name| self.node.locks().token(name, now).is_some());
         Some(LeaveGrace { held: held.cloned().collect(), until: now + grace })
     }

@@ -72,6 +72,12 @@ impl<W: WakeUp> LockUse<W> {
         self.ttl
     }
 
+    /// Returns the time within which the work must stop after a loss.
+    #[must_use]
+    pub fn time_to_stop(&self) -> Duration {
+        self.shared.lock().time_to_stop(self.ttl)
+    }
+
     /// Returns how often a caller that waits must read the clock. A lock expires even if the node handles no
     /// events.
     #[must_use]

@@ -130,6 +130,7 @@ impl<W: WakeUp> ShardsUse<W> {
     /// Takes a gained shard, if there is one.
     pub fn take(&self, driver: &mut Driver) -> Option<ShardUse<W>> {
         let ttl = self.view(driver)?.options().ttl.unwrap_or(driver.node().config().election.lock_ttl());
+        let ttl = driver.node().locks().granted_ttl(ttl);
         let (number, token) = driver.take_shard(&self.options.name)?;
         Some(ShardUse {
             shared: Arc::clone(&self.shared),

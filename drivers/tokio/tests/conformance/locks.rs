@@ -142,6 +142,21 @@ pub(crate) fn each_local_lock_user_has_its_own_ttl(kinds: [DriverKind; 3]) {
     assert_eq!(ttl(), Some(LEASE * 2));
 }
 
+pub(crate) fn the_time_to_stop_follows_a_shorter_lease_of_the_voters(kinds: [DriverKind; 3]) {
+    let voter = kinds[0].start_with("a", new_cluster(&["a"], LEASE));
+    let worker = kinds[1].start_with("b", new_cluster(&["a"], LEASE * 4));
+    for node in [&voter, &worker] {
+        node.join([voter.local_addr()]).expect("joins");
+    }
+    until("a roster", || worker.read(|node| node.quorum().roster().is_some()));
+
+    let time_to_stop = match Lock::acquire(&worker, TIMEOUT).expect("the lock is free") {
+        Lock::Udp(lock) => lock.time_to_stop(),
+        Lock::Tokio(lock, _) => lock.time_to_stop(),
+    };
+    assert_eq!(time_to_stop, LEASE);
+}
+
 pub(crate) fn a_pending_lock_release_is_sent_when_the_node_stops(kinds: [DriverKind; 3]) {
     // With this long lease, the lock cannot expire during the test, so only a release can free it.
     let [a, b, c] = cluster_of_three_with(kinds, &new_cluster(&["a"], TIMEOUT));

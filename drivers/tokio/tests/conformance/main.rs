@@ -85,6 +85,7 @@ conformance! {
     stopping::abandoned_queries_do_not_evict_a_query_still_in_use,
     locks::acquire_succeeds_only_once_the_lock_is_held,
     locks::each_local_lock_user_has_its_own_ttl,
+    locks::the_time_to_stop_follows_a_shorter_lease_of_the_voters,
     locks::a_pending_lock_release_is_sent_when_the_node_stops,
     locks::the_new_cluster_option_is_rejected_after_a_restart,
     locks::a_leaving_member_keeps_a_lock_until_the_lock_handle_is_dropped,

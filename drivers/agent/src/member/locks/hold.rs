@@ -74,7 +74,11 @@ impl<'a> Grant<'a> {
     /// Returns the grace period: the time from the loss of the lock until another member may acquire it. All
     /// deadlines derive from this period.
     pub(super) fn grace_period(&self) -> Duration {
-        stop_grace(self.lock.ttl())
+        stop_grace(self.granted_ttl())
+    }
+
+    fn granted_ttl(&self) -> Duration {
+        self.locks.bruit.read(|node| node.locks().granted_ttl(self.lock.ttl()))
     }
 
     /// The time from the loss of the lock until its job gets SIGKILL.
@@ -88,7 +92,8 @@ impl<'a> Grant<'a> {
         let mut deadline = self.deadline;
         if !bruit.reserve_locks_after_exit() {
             // The next process would declare this one ended, which frees the lock after one lease (rule E28).
-            let lease = bruit.read(|node| node.config().election.lease);
+            let lease =
+                bruit.read(|node| stop_grace(node.locks().granted_ttl(node.config().election.lock_ttl())));
             deadline = deadline.min(bruit.clock().now() + lease.saturating_sub(self.kill_delay()));
         }
 
@@ -121,7 +126,7 @@ impl<'a> Grant<'a> {
                 Ok(())
             }
             None if bruit.clock().now() < self.deadline => Err("the leader has revoked it".to_owned()),
-            None => Err(format!("no leader has confirmed it for {}", format_ms(millis(self.lock.ttl())))),
+            None => Err(format!("no leader has confirmed it for {}", format_ms(millis(self.granted_ttl())))),
         }
     }
 }
