@@ -56,7 +56,7 @@ use crate::base::time::{Time, WallClock, nanos};
 use crate::config::{Config, ElectionConfig, ElectionMode};
 use crate::context::{Ctx, Signal};
 use crate::error::{ConfigError, Rejected};
-use crate::quorum::{LocalRoster, QuorumState, RosterVersion};
+use crate::quorum::{LocalRoster, QuorumState, RosterVersion, Rosters};
 use crate::swim::{Attempt, Peers};
 use crate::wire::Candidacy;
 use acceptor::Acceptor;
@@ -392,10 +392,11 @@ impl Election {
     pub(crate) fn follow(
         &mut self,
         quorum_state: QuorumState,
-        local: &LocalRoster,
+        rosters: &Rosters,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
+        let local = &rosters.local;
         let inputs = Inputs {
             view: peers.version(),
             phase: peers.phase(),
@@ -403,14 +404,14 @@ impl Election {
             quorum_state,
             roster: local.roster_ref.verified_version(),
             generation: local.roster_ref.known_generation(),
-            is_confirmed: local.is_confirmed,
+            is_confirmed: rosters.may_vote(cx),
             is_impaired: self.is_impaired,
         };
         if self.inputs.replace(inputs) == Some(inputs) {
             return;
         }
 
-        self.is_confirmed = local.is_confirmed;
+        self.is_confirmed = inputs.is_confirmed;
         if self.summary_roster != Some((inputs.roster, inputs.generation)) {
             self.follow_roster(local, peers, cx);
         }

@@ -41,7 +41,6 @@ use crate::reconcile::Peer;
 use crate::swim::Peers;
 use crate::wire;
 use bootstrap::Bootstrap;
-use rosters::Rosters;
 use watch::TrackedNode;
 
 pub use crate::api::roster::{Roster, RosterChange, RosterVersion, Rule, Seat};
@@ -51,7 +50,7 @@ pub use crate::status::QuorumState as Standing;
 pub use crate::status::{NodeStatus, QuorumState, Reason, Tally};
 pub use bootstrap::FirstRoster;
 pub use read::{Listed, View};
-pub(crate) use rosters::{Evidence, LocalRoster, RegisterReplicas, Unfitness};
+pub(crate) use rosters::{Evidence, LocalRoster, RegisterReplicas, Rosters, Unfitness};
 
 /// The quorum timers. Timers that are due at the same time fire in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

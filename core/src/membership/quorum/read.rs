@@ -161,10 +161,12 @@ impl<'a> View<'a> {
         })
     }
 
-    /// Returns whether a roster that this node has made is still current, and a crash of this node could lose it.
+    /// Returns whether a roster that this node has made is still current, and has yet to reach its voters.
     #[must_use]
     pub fn is_committing(self, version: RosterVersion) -> bool {
-        self.version() == version && !self.quorum.rosters.is_committed(version, self.membership.peers())
+        let rosters = &self.quorum.rosters;
+        self.version() == version
+            && !rosters.is_committed(version, Some(rosters.last_publish_token), self.membership.peers())
     }
 
     /// Returns whether a voter of the roster has `election.confirm_roster`.

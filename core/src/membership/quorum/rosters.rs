@@ -97,12 +97,12 @@ pub(crate) struct Rosters {
     responses: ResponseLimit,
     /// With leases, the time at which the roster reached a majority of the voters (rule E2).
     committed_at: Option<Time>,
-    /// The latest roster that is known to have reached a majority of its voters.
+    /// The latest roster on which this leader has based a change, after it had reached a majority of its voters.
     committed: RosterVersion,
     /// The latest roster that this node has made as the leader.
     led_change: RosterVersion,
     /// With leases, the fencing token under which this node last published a roster.
-    last_publish_token: u64,
+    pub(super) last_publish_token: u64,
     /// The replica set of the registers. It is updated before each event that can change the voters.
     pub(crate) register_replicas: RegisterReplicas,
     /// Whether the registers still need this node's copy. It is updated while the node gives up its vote.

@@ -114,7 +114,7 @@ impl Subsystems {
         let progress = match job.stage {
             Stage::Recovering => self.poll_recovery(cx),
             _ if self.upper.get().requests.expires_at(job.id).is_none() => Progress::Abandoned,
-            Stage::Committing(version) => self.poll_commit(version),
+            Stage::Committing(version) => self.poll_commit(version, cx),
             Stage::Attempt { at, .. } if cx.now < at => Progress::Idle,
             Stage::Attempt { .. } => self.attempt(&mut job, cx),
         };
@@ -205,9 +205,9 @@ impl Subsystems {
     }
 
     /// Acknowledges a roster change once it survives a crash of this node (rule E2).
-    fn poll_commit(&self, version: RosterVersion) -> Progress {
+    fn poll_commit(&self, version: RosterVersion, cx: &Ctx<'_>) -> Progress {
         let rosters = &self.upper.get().quorum.rosters;
-        if rosters.is_committed(version, self.membership.peers()) {
+        if rosters.is_committed(version, self.upper.get().lease(cx), self.membership.peers()) {
             Progress::Ended(Ok(AdminResponse::Roster(version)))
         } else if rosters.local.roster_ref.version == version {
             Progress::Idle

@@ -342,7 +342,7 @@ impl Subsystems {
         let quorum_state = quorum.view(&self.membership).quorum_state();
         let peers = self.membership.peers();
         election.store_lease(peers, cx);
-        election.follow(quorum_state, &quorum.rosters.local, peers, cx);
+        election.follow(quorum_state, &quorum.rosters, peers, cx);
         if election.may_be_founder(cx) && quorum.rosters.is_founder(peers) {
             election.on_founded(cx.now);
         }

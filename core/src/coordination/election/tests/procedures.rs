@@ -144,6 +144,39 @@ fn forced_roster_survives_a_power_loss_at_each_write() {
 
 // Rule E33.
 #[test]
+fn founders_whose_roster_write_is_slow_survive_a_power_loss() {
+    for has_ballot_of_other_cluster in [false, true] {
+        let mut cluster = Cluster::stopped(3);
+        if has_ballot_of_other_cluster {
+            cluster.lan.stored.extend((1..=3).map(|id| (id, Slot::Ballot, 0, 7_u64.to_le_bytes().to_vec())));
+        }
+        cluster.start(1..=3, |_| {});
+        while cluster.lan.stored.iter().all(|(_, slot, ..)| *slot != Slot::Roster) {
+            cluster.lan.run(1);
+        }
+
+        cluster.lan.stalled_slot = Some(Slot::Life);
+        cluster.lan.run(5_000);
+        cluster.lan.stalled_slot = None;
+        cluster.start(1..=3, |_| {});
+        assert!(cluster.elects_within(30));
+    }
+}
+
+// Rule E2.
+#[test]
+fn former_leader_acknowledges_its_change_only_once_all_voters_have_it() {
+    let mut cluster = Cluster::running(5);
+    assert!(cluster.administer(AdminOp::RemoveVoter(NodeId(5))).is_ok());
+
+    cluster.lan.nodes.remove(&2);
+    cluster.lan.run(10_000);
+    let (leader, _) = cluster.lan.leader();
+    assert_eq!(cluster.administer(AdminOp::RemoveVoter(NodeId(leader))), Err(AdminError::Unknown));
+}
+
+// Rule E33.
+#[test]
 fn directory_that_has_lost_its_roster_is_no_founder() {
     let mut cluster = Cluster::running(3);
     cluster.lan.nodes.remove(&3);

@@ -280,6 +280,8 @@ impl Rosters {
             return Err(Rejected::RosterUnsettled);
         }
 
+        self.committed = self.local.roster_ref.version;
+
         // Each command has its own rejection that asks the caller to repeat it.
         match evidence {
             _ if has_passed_trial => self.require_working_voters(roster, evidence, peers, cx),
@@ -293,28 +295,30 @@ impl Rosters {
         let only_leader_changes_roster = cx.config.election.mode == ElectionMode::Lease;
         if self.committed_at.is_none() && only_leader_changes_roster && self.is_held_by_majority(peers) {
             self.committed_at = Some(cx.now);
-            self.committed = self.local.roster_ref.version;
         }
     }
 
     /// Returns whether a change that this node has made survives its crash, so that it can be acknowledged.
-    pub(crate) fn is_committed(&self, version: RosterVersion, peers: Peers<'_>) -> bool {
-        if version != self.local.roster_ref.version {
+    /// `token` is the fencing token if this node leads.
+    pub(crate) fn is_committed(&self, version: RosterVersion, token: Option<u64>, peers: Peers<'_>) -> bool {
+        if version == self.committed || version != self.local.roster_ref.version {
             return version == self.committed;
         }
-        if version == self.committed || self.is_held_by_majority(peers) {
+
+        // Once the author's lease has ended, any voter without the change may have led, and may have published the
+        // previous roster with a higher number.
+        let is_led = version == self.led_change;
+        if self.is_held_by_majority(peers) && (!is_led || token == Some(self.last_publish_token)) {
             return true;
         }
 
-        // Only a leader's change needs a running majority. Any other is as safe as it can be once the running
-        // voters have it.
+        // A change that needs no leader is as safe as it can be once the running voters have it.
         let lacks_roster = |id| {
-            let is_running = id != self.local.me && peers.is_running() && peers.voter_addr(id).is_some();
-            is_running && peers.roster_ref(id).verified_version() != version
+            let is_awaited = is_led || peers.is_running() && peers.voter_addr(id).is_some();
+            id != self.local.me && is_awaited && peers.roster_ref(id).verified_version() != version
         };
-        self.led_change != version
-            && self.advertised.version == version
-            && !self.local.voters().any(|(id, _)| lacks_roster(id))
+        self.advertised.version == version
+            && !self.local.roster.iter().flat_map(Roster::usable_voters).any(lacks_roster)
     }
 
     /// Whether a majority of the voters has this roster.

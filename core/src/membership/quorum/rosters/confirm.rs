@@ -145,6 +145,13 @@ impl Rosters {
         !peers.can_vote(self.local.me) && self.local.is_voter()
     }
 
+    /// Whether this node may vote with its roster. Its first roster must be stored before any ballot, because a
+    /// crash would otherwise leave a directory that seems to have lost a roster.
+    pub(crate) fn may_vote(&self, cx: &Ctx<'_>) -> bool {
+        let needs_stored_roster = cx.config.election.durable && cx.extended.election.confirm_roster;
+        self.local.is_confirmed && !(needs_stored_roster && self.disk.has(RosterVersion::NONE))
+    }
+
     /// Confirms the roster if there is enough evidence, and otherwise asks for more.
     pub(super) fn try_confirm(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if self.local.is_confirmed || !peers.is_running() || self.is_absent_voter(peers) {

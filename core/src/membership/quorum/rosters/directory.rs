@@ -23,6 +23,8 @@ const BOOTS_MAX: usize = 255;
 struct Content {
     /// Whether this directory has stored a roster since the first of `boots`.
     has_had_roster: bool,
+    /// The ballot that the directory had before the first of `boots`, or 0. A later one proves a roster too.
+    ballot: u64,
     /// The processes that have used this directory, newest first.
     boots: Vec<u64>,
     /// The roster to which `founders` belongs.
@@ -48,9 +50,10 @@ impl Directory {
 
         // Earlier releases do not update this slot, so the other slots are evidence too.
         let has = |slot| boot.slot(slot).is_some();
-        let has_lost_roster = !has(Slot::Roster) && (content.has_had_roster || has(Slot::Ballot));
+        let ballot = boot.slot(Slot::Ballot).and_then(|bytes| Reader::new(bytes).u64().ok()).unwrap_or(0);
+        let has_lost_roster = !has(Slot::Roster) && (content.has_had_roster || ballot != content.ballot);
         if has_lost_roster || !has(Slot::Life) {
-            content = Content::default();
+            content = Content { ballot, ..Content::default() };
         }
         Self { content, slot, stored_boot: None, begun: generations.rosters.clone() }
     }
@@ -118,6 +121,7 @@ impl Content {
     fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         out.put_u8(self.has_had_roster.into());
+        out.put_u64(self.ballot);
         out.put_u8(u8::try_from(self.boots.len()).expect("the boots are bounded"));
         for boot in &self.boots {
             out.put_u64(*boot);
@@ -135,11 +139,12 @@ impl Content {
     fn decode(bytes: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(bytes);
         let has_had_roster = reader.u8().ok()? != 0;
+        let ballot = reader.u64().ok()?;
         let boots = (0..reader.u8().ok()?).map(|_| reader.u64().ok()).collect::<Option<_>>()?;
 
         let founded = (RosterVersion(reader.u32().ok()?), Life(reader.u64().ok()?));
         let len = reader.u8().ok()?;
         let founders = Founders::read(reader.bytes(len.into()).ok()?);
-        Some(Self { has_had_roster, boots, founded, founders })
+        Some(Self { has_had_roster, ballot, boots, founded, founders })
     }
 }
