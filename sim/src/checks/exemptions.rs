@@ -38,7 +38,7 @@ exemptions! {
         ForgottenPromises: "Voters that restart have [persisted their votes]",
         /// The member has resumed from a snapshot, so its copy shares the boot of its original.
         ResumedSnapshot: "A process that resumes from a memory snapshot shares its boot with the original",
-        /// A leader reports no generation, while a forced roster has not reached all members.
+        /// A leader or the author of a forced roster reports no generation, while that roster has not reached all members.
         OldReleaseLeader: "All voters must run [0.1.3 or later]",
         /// A leader reports no generation, and a forced roster has started another one.
         OldReleaseToken: "All voters must run [0.1.3 or later]",
@@ -101,13 +101,8 @@ exemptions! {
     liveness {
         /// With the tiny limits for tests, a leader resigns and rejects requests under load by design.
         TinyLimits,
-        /// A lease has issued the 100 tokens of the tiny limits (rule E21).
-        UsedUpTokens,
         /// The leader's lock table is full of entries that running members want.
         FullLockTable,
-        /// A lock's token has fallen, so that the register fence of an earlier holder ends the lock (rule
-        /// I9).
-        FencedLock,
         /// A lease's token has fallen or repeats, so that the leader steps down for an earlier one (rules E5
         /// and E34).
         FallenLease,

@@ -11,7 +11,6 @@ use bruit_core::locks::LockState;
 use bruit_core::{Command, Config, Estimate, Notice, Time};
 
 use super::health::{Health, Majority};
-use super::locks::fenced_lock;
 use crate::base::{Index, MILLION};
 use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
@@ -230,8 +229,8 @@ impl Check<CheckContext<'_>> for Availability {
             Happening::Command { node, command: Command::LockFor { name, ttl } } => {
                 self.ttls.insert((node, name.clone()), *ttl);
             }
-            Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { token } } } => {
-                let exemption = cx.tiny_limits(node).or(cx.snapshot(node)).or(fenced_lock(name, *token, cx));
+            Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { .. } } } => {
+                let exemption = cx.tiny_limits(node).or(cx.snapshot(node));
                 return cx.unless(exemption, |cx| self.on_lock_lost(node, name, cx));
             }
             Happening::Notice { node, notice: Notice::Leadership(leadership) } => {

@@ -18,6 +18,8 @@ pub(crate) struct Exclusion {
     leaders: BTreeSet<Index>,
     /// Whether the current command forces a roster.
     is_forcing: bool,
+    /// Whether a release without generations has forced a roster, which then continues the previous generation.
+    has_old_force: bool,
     /// The latest time at which the members had different rosters. Tracking starts when a roster is forced.
     diverged: Option<Time>,
 }
@@ -26,7 +28,10 @@ impl Exclusion {
     fn track_forced_rosters(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) {
         match event {
             Happening::Command { command, .. } => self.is_forcing = forced_roster(command).is_some(),
-            Happening::Answered { answer: Ok(_), .. } if self.is_forcing => self.diverged = Some(cx.at),
+            Happening::Answered { node, answer: Ok(_) } if self.is_forcing => {
+                self.diverged = Some(cx.at);
+                self.has_old_force |= super::generation_of(*node, cx).is_unknown();
+            }
             Happening::Handled { .. } if self.diverged.is_some() && !rosters_agree(cx) => {
                 self.diverged = Some(cx.at);
             }
@@ -67,7 +72,7 @@ impl Check<CheckContext<'_>> for Exclusion {
         let has_forced = self.diverged.is_some_and(|at| cx.at < at + cx.config.election.grant());
         let is_excused = |other| {
             let is_old = [node, other].iter().any(|index| super::generation_of(*index, cx).is_unknown());
-            cx.is_excused(Exemption::OldReleaseLeader.when(has_forced && is_old))
+            cx.is_excused(Exemption::OldReleaseLeader.when(has_forced && (is_old || self.has_old_force)))
         };
 
         for other in self.leaders.iter().copied().filter(|other| *other != node) {

@@ -4,12 +4,9 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bruit_core::election::Leadership;
-use bruit_core::locks::LockState;
-use bruit_core::shards::ShardChange;
 use bruit_core::{ElectionMode, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
-use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::checks::world::voters_of;
 use crate::kernel::{Check, Happening, Violation};
@@ -22,8 +19,6 @@ pub(crate) struct Leaders {
     notified: BTreeMap<Index, Leadership>,
     /// When a candidacy or the roster last changed.
     changed_at: Time,
-    /// The token of the latest grant of a lock or a shard.
-    latest_grant: u64,
 }
 
 /// Returns whether a process may remove relinquished votes from the roster. The leader may do so, and so may
@@ -39,12 +34,6 @@ struct Candidate {
 }
 
 impl Leaders {
-    /// Returns whether the lease with this token has issued the 100 tokens of the tiny limits (rule E21). The
-    /// last grants may not have arrived yet.
-    fn has_used_up_tokens(&self, lease_token: u64) -> bool {
-        (90..=100).contains(&self.latest_grant.wrapping_sub(lease_token))
-    }
-
     /// Returns whether enough time has passed since the last cluster change to require a stable leader.
     fn is_stable(&self, bound: Duration, cx: &CheckContext<'_>) -> bool {
         let bound = bound + cx.config.election.grant() * 3;
@@ -150,13 +139,6 @@ impl Check<CheckContext<'_>> for Leaders {
                     return cx.fail(node, format!("duplicate notice \"{leadership}\""));
                 }
 
-                if let Some(Leadership::Leading { token }) = previous
-                    && self.has_used_up_tokens(token)
-                    && cx.tiny_limits(node).is_some()
-                {
-                    cx.is_excused(Exemption::UsedUpTokens.when(self.is_stable(cx.bounds.agreement, cx)));
-                    self.changed_at = cx.at;
-                }
                 if self.is_stable(cx.bounds.agreement, cx) {
                     let text = format!("notice \"{leadership}\", long after the last change");
                     return cx.fail(node, text);
@@ -168,12 +150,6 @@ impl Check<CheckContext<'_>> for Leaders {
             Happening::Notice { node, notice: Notice::Roster { .. } } if may_remove_votes(node, cx) => {
                 self.changed_at = cx.at;
             }
-            Happening::Notice {
-                notice:
-                    Notice::Lock { state: LockState::Held { token }, .. }
-                    | Notice::Shard { change: ShardChange::Gained { token }, .. },
-                ..
-            } => self.latest_grant = *token,
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
                 self.notified.remove(&node);
             }

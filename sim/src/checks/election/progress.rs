@@ -8,7 +8,7 @@ use bruit_core::locks::LockState;
 use bruit_core::{Notice, Time};
 
 use super::leaders::Leaders;
-use super::locks::{fenced_lock, token};
+use super::locks::token;
 use crate::base::Index;
 use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
@@ -97,9 +97,9 @@ impl LockProgress {
 
 impl Check<CheckContext<'_>> for LockProgress {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        let fail_if_steady = |node: Index, exemption: Option<Exemption>, text: String| {
+        let fail_if_steady = |node: Index, text: String| {
             let is_steady = steady(cx).is_some_and(|steady| steady.members.contains(&node));
-            let is_violation = is_steady && !cx.is_excused(cx.tiny_limits(node).or(exemption));
+            let is_violation = is_steady && !cx.is_excused(cx.tiny_limits(node));
             if is_violation { cx.fail(node, text) } else { Ok(()) }
         };
 
@@ -111,12 +111,8 @@ impl Check<CheckContext<'_>> for LockProgress {
             Happening::Notice { notice: Notice::Lock { name, state: LockState::Held { .. } }, .. } => {
                 self.used.insert(name.to_string(), cx.at);
             }
-            Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { token } } } => {
-                return fail_if_steady(
-                    node,
-                    fenced_lock(name, *token, cx),
-                    format!("lock {name} lost without a fault"),
-                );
+            Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { .. } } } => {
+                return fail_if_steady(node, format!("lock {name} lost without a fault"));
             }
             Happening::Notice { node, notice: Notice::Leadership(Leadership::Leading { .. }) } => {
                 self.leader = Some(node);
@@ -124,7 +120,7 @@ impl Check<CheckContext<'_>> for LockProgress {
             }
             Happening::Notice { node, notice: Notice::Leadership(_) } if self.leader == Some(node) => {
                 self.leader = None;
-                return fail_if_steady(node, None, "lease lost without a fault".to_owned());
+                return fail_if_steady(node, "lease lost without a fault".to_owned());
             }
             Happening::Crashed { node } => self.leader = self.leader.filter(|leader| *leader != node),
             Happening::Handled { .. } if cx.at >= self.next_poll => return self.poll(cx),
