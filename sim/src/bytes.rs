@@ -161,6 +161,17 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "long"]
+    fn random_inputs_do_not_crash_a_cluster_that_adds_a_voter() {
+        for bytes in inputs(300, 200) {
+            peer(&[&[0xc0], &bytes[..]].concat());
+            for slot in [14, 15] {
+                slots(&[&[0x92, slot], &bytes[..bytes.len().min(8)]].concat());
+            }
+        }
+    }
+
+    #[test]
     fn random_inputs_do_not_crash_the_path_fuzz_target() {
         for bytes in inputs(100, 3_000) {
             path(&bytes);

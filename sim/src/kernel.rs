@@ -8,6 +8,7 @@ mod apply;
 mod assertion;
 mod check;
 mod cluster;
+mod crash_point;
 mod encryption;
 mod happening;
 mod identity;

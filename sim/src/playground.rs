@@ -64,7 +64,7 @@ const NO_CHECKS: &str = "the playground installs no checks";
 fn new_sim(plan: &Plan) -> Sim<Member> {
     let config = plan.base_config();
     let mut sim =
-        Sim::with_applier(plan.seed, Arc::new(move |boot| Member::new(boot, &config)), Sim::apply_basic);
+        Sim::with_applier(plan.seed, Arc::new(move |boot, _| Member::new(boot, &config)), Sim::apply_basic);
     trial::begin(&mut sim, plan).expect(NO_CHECKS);
     sim
 }

@@ -12,13 +12,14 @@ use super::voters::{CONTENDED_LOCK, Route, VOTERS, Voters};
 const STEPS_MAX: usize = 24;
 
 /// Runs the fuzz target `peer`. In a cluster with a leader and held locks, members send corrupted copies of
-/// real messages and arbitrary bodies of every message kind, directly or in a forwarding envelope.
+/// real messages and arbitrary bodies of every message kind, directly or in a forwarding envelope. The first
+/// byte can select a cluster that is adding a voter instead.
 ///
 /// # Panics
 /// A node panics, violates an invariant, or sends a datagram that is unreadable or exceeds the MTU.
 pub fn peer(bytes: &[u8]) {
     let mut choices = Choices::new(bytes);
-    let mut voters = Voters::small();
+    let mut voters = if matches!(bytes, [0xc0..0xe0, ..]) { Voters::with_trial() } else { Voters::small() };
     for _ in 0..STEPS_MAX {
         if choices.is_empty() {
             break;

@@ -22,6 +22,7 @@ pub fn slots(bytes: &[u8]) {
     let first = choices.byte();
     let mut voters = match first {
         0xc0.. => Voters::with_registers(),
+        0x90.. => Voters::with_trial(),
         _ if first & 1 == 0 => Voters::small(),
         _ => Voters::large(),
     };

@@ -5,6 +5,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use bruit_core::admin::{AdminOp, AdminRequest};
 use bruit_core::broadcast::PersistSeen;
 use bruit_core::quorum::{Roster, RosterChange, Seat};
 use bruit_core::registers::RegisterRequest;
@@ -12,8 +13,8 @@ use bruit_core::requests::ShardRequest;
 use bruit_core::shards::ShardSet;
 use bruit_core::wire::{self, Header, Kind, Message, cluster_tag};
 use bruit_core::{
-    Action, Boot, Broadcast, Command, Config, ConfigError, ElectionMode, Event, Node, NodeId, Slot, Time,
-    Write, virtual_addr,
+    Action, Boot, Broadcast, Command, Config, ConfigError, ElectionMode, Event, ExtendedConfig, Node, NodeId,
+    Slot, Time, Write, virtual_addr,
 };
 
 use super::group::CLUSTER;
@@ -59,14 +60,15 @@ impl Voters {
 
     /// Returns a cluster whose KV store fits in one storage slot on disk.
     pub(super) fn small() -> Self {
-        static SMALL: LazyLock<Voters> = LazyLock::new(|| Voters::elected().populated());
+        static SMALL: LazyLock<Voters> =
+            LazyLock::new(|| Voters::elected(&ExtendedConfig::default()).populated());
         SMALL.clone()
     }
 
     /// Returns a cluster whose KV store exceeds 64 KiB, so that its voters also persist it incrementally.
     pub(super) fn large() -> Self {
         static LARGE: LazyLock<Voters> = LazyLock::new(|| {
-            let mut voters = Voters::elected();
+            let mut voters = Voters::elected(&ExtendedConfig::default());
             for i in 0..70 {
                 voters.command(0, Command::Kv(vec![Write::put(format!("large/{i}"), vec![7; 1_000])]));
                 voters.run(Duration::from_millis(20));
@@ -125,15 +127,39 @@ impl Voters {
         WITH_REQUESTS.clone()
     }
 
+    /// Returns a cluster that confirms its rosters, and whose leader has just received the first member's
+    /// trial vote.
+    pub(super) fn with_trial() -> Self {
+        static WITH_TRIAL: LazyLock<Voters> = LazyLock::new(|| {
+            let mut extended = ExtendedConfig::default();
+            extended.election.confirm_roster = true;
+            let mut voters = Voters::elected(&extended);
+
+            voters.command(1, Command::Administer(AdminRequest::new(AdminOp::RemoveVoter(id(0)))));
+            voters.run(Duration::from_secs(3));
+            voters.command(1, Command::Administer(AdminRequest::new(AdminOp::AddVoter(id(0)))));
+            voters.run(Duration::from_millis(50));
+
+            for wanted in [Kind::TrialAsk, Kind::TrialVote] {
+                assert!(voters.samples.keys().any(|(kind, _)| *kind == wanted), "{wanted:?} was sent");
+            }
+            for slot in [Slot::Lease, Slot::Founders] {
+                assert!(voters.disks[0].contains_key(&slot), "{slot:?} was written");
+            }
+            voters
+        });
+        WITH_TRIAL.clone()
+    }
+
     fn register(&mut self, index: usize, request: RegisterRequest) {
         self.command(index, Command::Register(request));
         self.run(Duration::from_millis(50));
     }
 
     /// Forms the cluster and waits for a leader.
-    fn elected() -> Self {
+    fn elected(extended: &ExtendedConfig) -> Self {
         let start = |index| {
-            Node::new(boot(index, 1, &Disk::new()), config(), Time::ZERO)
+            Node::new_extended(boot(index, 1, &Disk::new()), config(), extended.clone(), Time::ZERO)
                 .expect("the boot and the configuration are valid")
         };
         let mut voters = Self {
@@ -185,7 +211,9 @@ impl Voters {
 
     /// Restarts a voter from its disk.
     pub(super) fn restart(&mut self, index: usize) -> Result<(), ConfigError> {
-        self.nodes[index] = Node::new(boot(index, 2, &self.disks[index]), config(), self.now)?;
+        let extended = self.nodes[index].extended_config().clone();
+        self.nodes[index] =
+            Node::new_extended(boot(index, 2, &self.disks[index]), config(), extended, self.now)?;
         self.nodes[index].check();
         self.command(index, Command::Join { seeds: indices().map(addr).collect() });
         Ok(())

@@ -1,11 +1,13 @@
-//! The checks of the quorum: CQ1 to CQ4.
+//! The checks of the quorum: CQ1 to CQ5.
 
 mod generations;
+mod kept_changes;
 mod majority_only;
 mod roster_notices;
 mod votes;
 
 pub(super) use generations::Lives;
+pub(super) use kept_changes::KeptChanges;
 pub(super) use majority_only::MajorityOnly;
 pub(super) use roster_notices::RosterNotices;
 pub(super) use votes::Votes;

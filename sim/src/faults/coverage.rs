@@ -11,7 +11,7 @@ use super::{Field, Kind, Plan};
 use crate::kernel::Op;
 use crate::network::DropReason;
 
-/// Operations that the coverage table omits. Only `check`, the shrinker and scenarios use them, so their rows
+/// Operations that the coverage table omits. They serve `check`, the shrinker and assertions, so their rows
 /// would look like coverage gaps.
 const OPS_WITHOUT_ROW: [&str; 3] = ["request", "lose", "expect"];
 

@@ -25,6 +25,9 @@ pub enum Generator {
     /// Plans in which members that do not vote omit the coordination layer. Odd seeds give basic plans instead, in which all
     /// members run only membership.
     Layers,
+    /// Plans without load, in which persistent voters crash at a write of their first start, a roster change
+    /// or a force. They also change the lease, add voters that cannot vote, and start with wrong clocks.
+    Procedures,
 }
 
 impl Generator {
@@ -35,6 +38,7 @@ impl Generator {
             Self::Mixed => mixed::plan(seed, Size::Any, Focus::Nothing),
             Self::Small => mixed::plan(seed, Size::Small, Focus::Nothing),
             Self::Restarts => mixed::plan(seed, Size::Small, Focus::Restarts),
+            Self::Procedures => mixed::procedures::plan(seed),
             Self::Layers if seed % 2 == 1 => layers::membership_only(Plan::draw(seed)),
             Self::Layers => [Self::Small, Self::Mixed, Self::Only(Plans::Store)]
                 .into_iter()
@@ -59,11 +63,12 @@ impl FromStr for Generator {
             "mixed" => Ok(Self::Mixed),
             "small" => Ok(Self::Small),
             "restarts" => Ok(Self::Restarts),
+            "procedures" => Ok(Self::Procedures),
             "layers" => Ok(Self::Layers),
             _ => text.parse().map(Self::Only).map_err(|_| {
                 format!(
-                    "unknown plans `{text}`; use mixed, small, restarts, layers, basic, wide, elections, generations, \
-                     topology, store or locks"
+                    "unknown plans `{text}`; use mixed, small, restarts, procedures, layers, basic, wide, \
+                     elections, generations, topology, store or locks"
                 )
             }),
         }
@@ -76,6 +81,7 @@ impl fmt::Display for Generator {
             Self::Mixed => f.write_str("mixed"),
             Self::Small => f.write_str("small"),
             Self::Restarts => f.write_str("restarts"),
+            Self::Procedures => f.write_str("procedures"),
             Self::Layers => f.write_str("layers"),
             Self::Only(plans) => plans.fmt(f),
         }

@@ -10,6 +10,7 @@ mod lasting;
 mod outdated_roster;
 mod overload;
 mod persistence;
+pub(super) mod procedures;
 mod registers;
 mod requests;
 mod restarts;
@@ -91,6 +92,9 @@ pub(super) fn plan(seed: u64, size: Size, focus: Focus) -> Plan {
         }
         builder.registers();
         builder.requests();
+        if has_faults {
+            builder.disturb_procedures();
+        }
     }
 
     builder.plan.acts.sort_by_key(|act| act.at);

@@ -123,7 +123,7 @@ impl Oracle {
         let parts = Part::required_by(plan, &self.config);
         self.state.borrow_mut().required.clone_from(&parts);
         let mut group = Group::new(plan, &parts);
-        let mut operator = Operator::new(&self.config);
+        let mut operator = Operator::new(plan, &self.config);
         let mut requests = Requests::new(parts);
         let mut deadline = Time::MAX;
         let mut next_retry = sim.now();

@@ -1,13 +1,15 @@
 //! Settings by their path in the configuration, for [`Op::Set`] and [`Op::SetFor`].
 
+use core::time::Duration;
 use std::collections::BTreeMap;
 
-use bruit_core::{BroadcastConfig, Config, ExtendedConfig, NodeId};
+use bruit_core::{BroadcastConfig, Config, ElectionMode, ExtendedConfig, NodeId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::Act;
+use super::validate::duration_at_most;
 use crate::kernel::Op;
 
 /// Validates all setting overrides of a plan or scenario, and applies those that belong to `config`.
@@ -22,10 +24,35 @@ pub(crate) fn apply(acts: &[Act], config: &mut Config) -> Result<(), String> {
     config.validate().map_err(|error| error.to_string())?;
 
     let ExtendedConfigs { common, by_member } = ExtendedConfigs::new(acts.iter().map(|act| &act.op))?;
-    for extended in by_member.values().chain([&common]) {
-        extended.validate(config).map_err(|error| error.to_string())?;
+    let validate_extended = |config: &Config| {
+        by_member.values().chain([&common]).try_for_each(|extended| extended.validate(config))
+    };
+    validate_extended(config).map_err(|error| error.to_string())?;
+
+    for op in acts.iter().flat_map(|act| act.op.flatten()) {
+        if let Op::SetLease { lease, .. } = *op {
+            duration_at_most("lease", lease, config.election.lease)
+                .map_err(|error| format!("set-lease: {error} (`election.lease`)"))?;
+
+            let changed = with_lease(config, Some(lease));
+            changed
+                .validate()
+                .and_then(|()| validate_extended(&changed))
+                .map_err(|error| format!("set-lease: {error}"))?;
+        }
     }
     Ok(())
+}
+
+/// Returns a copy of `config` with the lease of an [`Op::SetLease`].
+pub(super) fn with_lease(config: &Config, lease: Option<Duration>) -> Config {
+    let mut config = config.clone();
+    match lease {
+        Some(Duration::ZERO) => config.election.mode = ElectionMode::Off,
+        Some(lease) => config.election.lease = lease,
+        None => {}
+    }
+    config
 }
 
 /// The [`ExtendedConfig`] of every member of a run.

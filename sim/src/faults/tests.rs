@@ -10,7 +10,7 @@ fn generated_plans_are_valid() {
     let topology = (0..200).map(|seed| Plans::Roads.draw(seed));
     let wide = (0..600).map(|seed| Plans::Wide.draw(seed));
     let mixed = (0..400).flat_map(|seed| {
-        [Generator::Mixed, Generator::Small, Generator::Restarts, Generator::Layers]
+        [Generator::Mixed, Generator::Small, Generator::Restarts, Generator::Layers, Generator::Procedures]
             .map(|generator| generator.plan(seed))
     });
 
@@ -51,6 +51,35 @@ fn plan_with_unknown_process_is_rejected() {
     assert_eq!(plan.validate(), Err("act 1 (crash): names n999, and must name n1 to n16".into()));
     plan.acts = vec![Act { at: Duration::ZERO, op: Op::Replace { former: Index(16) } }];
     assert_eq!(plan.validate(), Ok(()), "n17 is started by this act");
+}
+
+#[test]
+fn lease_that_a_member_or_the_checks_cannot_use_is_rejected() {
+    for (millis, is_valid) in [(0, true), (1, false), (2_000, true), (6_000, false)] {
+        let op = Op::SetLease { nodes: vec![Index(0)], lease: Duration::from_millis(millis) };
+        let plan = Plan { acts: vec![Act { at: Duration::ZERO, op }], ..Generator::Procedures.plan(0) };
+        assert_eq!(plan.validate().is_ok(), is_valid, "{millis} ms");
+    }
+}
+
+#[test]
+fn crash_at_a_write_keeps_exactly_the_earlier_writes() -> Result<(), Violation> {
+    for (skip, stored, all) in [(0, false, false), (0, true, true), (1, false, true), (1, true, false)] {
+        let mut sim = trial::nodes(1, Config::lan("sim"));
+        let nodes = vec![Index(0), Index(1)];
+        let down = Duration::from_secs(2);
+        sim.apply(Op::CrashAtWrite { nodes, skip, stored, all, within: down, down })?;
+        sim.spawn_many(2)?;
+        while sim.applied().crashes == 0 && sim.step(Time::from_secs(1))? {}
+
+        let slots: usize = sim.cluster().entries.iter().map(|entry| entry.host.disk.latest().len()).sum();
+        assert_eq!(slots, skip as usize + usize::from(stored));
+        assert_eq!(sim.cluster().running().count(), usize::from(!all));
+
+        sim.run_for(down * 2)?;
+        assert_eq!(sim.cluster().running().count(), 2);
+    }
+    Ok(())
 }
 
 #[test]

@@ -115,6 +115,7 @@ counters! {
     quorum_broadcasts
     quorum_kv_writes
     quorum_left_members_out
+    crashes_at_writes
 }
 
 impl Applied {

@@ -7,6 +7,7 @@ use bruit_core::shards::ShardSet;
 use bruit_core::{Broadcast, Command, Expect, Query, Time, Write};
 
 use super::check::Violation;
+use super::crash_point::CrashPoint;
 use super::happening::Memory;
 use super::op::{LeaderFault, Op, Release};
 use super::payload::payload;
@@ -131,6 +132,16 @@ impl<P: Process> Sim<P> {
             Op::Leader { fault, lasts } => self.inject_leader_fault(fault, lasts),
             Op::AwaitLeader { within, then } => self.await_leader(within, then),
             Op::CrashLoop { node, count, down, up } => self.crash_loop(node, count, down, up),
+            Op::CrashAtWrite { nodes, skip, stored, all, within, down } => {
+                let until = self.cluster.now + within;
+                self.crash_point =
+                    Some(CrashPoint { nodes, skip, is_stored: stored, crashes_all: all, down, until });
+                Ok(())
+            }
+            Op::SetLease { nodes, lease } => {
+                self.leases.extend(nodes.into_iter().map(|node| (node, lease)));
+                Ok(())
+            }
             Op::AddPeer { node, peer } => self.add_peer(node, peer),
             Op::Face { nodes, network, family, only } => self.add_faces(&nodes, network, family, only),
             Op::Slip { node } => self.slip(node),

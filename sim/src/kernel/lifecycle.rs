@@ -94,7 +94,7 @@ impl<P: Process> Sim<P> {
         memory: Memory,
     ) -> Result<(), Violation> {
         let boot = self.boot(index, restored, memory);
-        let process = (self.factory)(boot);
+        let process = (self.factory)(boot, self.leases.get(&index).copied());
 
         let entry = &mut self.cluster.entries[index.get()];
         entry.host.clock.reset(self.cluster.now);

@@ -707,6 +707,39 @@ pub enum Op {
     /// Makes all members run only the membership [layer](bruit_core::Layers). The operation must be scheduled at time
     /// zero.
     MembershipOnly,
+    /// Crashes a process at one of the next disk writes, and restarts it with its disk. Writes of the data
+    /// layer and of the member list do not count. The operation replaces an earlier one that still waits.
+    CrashAtWrite {
+        /// The processes whose writes count.
+        #[serde(with = "crate::base::names::group")]
+        nodes: Vec<Index>,
+        /// The number of writes that complete first.
+        #[serde(default)]
+        skip: u32,
+        /// Whether the interrupted write reaches the disk. It is never confirmed.
+        #[serde(default)]
+        stored: bool,
+        /// Whether all of `nodes` crash, as in a power failure. Otherwise only the writer does.
+        #[serde(default)]
+        all: bool,
+        /// How long the operation waits for the write.
+        #[serde(with = "crate::base::span")]
+        within: Duration,
+        /// The time from the crash to the restart.
+        #[serde(with = "crate::base::span")]
+        down: Duration,
+    },
+    /// Changes `election.lease` for the later starts of some processes in a plan or scenario. If the
+    /// operation is at time zero, it also applies to their first start.
+    SetLease {
+        /// The processes.
+        #[serde(with = "crate::base::names::group")]
+        nodes: Vec<Index>,
+        /// The lease; at most that of the run, from which the checks compute their bounds. Zero turns the
+        /// election off.
+        #[serde(with = "crate::base::span")]
+        lease: Duration,
+    },
 }
 
 const fn first_network() -> u8 {

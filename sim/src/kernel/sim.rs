@@ -2,6 +2,7 @@
 
 use core::fmt;
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bruit_core::{Boot, Time};
@@ -9,6 +10,7 @@ use bruit_core::{Boot, Time};
 use super::applied::Applied;
 use super::check::{Check, Violation};
 use super::cluster::Cluster;
+use super::crash_point::CrashPoint;
 use super::keys::Keys;
 use super::op::Op;
 use super::recorder::Recorder;
@@ -41,6 +43,9 @@ pub struct Sim<P> {
     pub(super) factory: Factory<P>,
     /// Replaces `factory` at an [`Op::Upgrade`].
     pub(crate) upgraded_factory: Option<Factory<P>>,
+    /// The leases that [`Op::SetLease`] has chosen.
+    pub(super) leases: BTreeMap<Index, Duration>,
+    pub(super) crash_point: Option<CrashPoint>,
     /// Applies the operations of a plan.
     pub(crate) applier: Applier<P>,
     /// The scheduled operations, by number. An entry is `None` once it has been applied or cancelled.
@@ -72,8 +77,9 @@ pub struct Sim<P> {
     pub(crate) crashed: Option<Vec<P>>,
 }
 
-/// Creates a process at each boot. The result must depend only on the argument.
-pub(crate) type Factory<P> = Arc<dyn Fn(Boot) -> P + Send + Sync>;
+/// Creates a process at each boot, with the lease of an [`Op::SetLease`]. The result must depend only on the
+/// arguments.
+pub(crate) type Factory<P> = Arc<dyn Fn(Boot, Option<Duration>) -> P + Send + Sync>;
 
 /// [`Sim::apply`], or a function that supports fewer operations.
 pub(crate) type Applier<P> = fn(&mut Sim<P>, Op) -> Result<(), Violation>;
@@ -101,6 +107,8 @@ impl<P: Process + Clone> Clone for Sim<P> {
             checks: Vec::new(),
             factory: Arc::clone(&self.factory),
             upgraded_factory: self.upgraded_factory.clone(),
+            leases: self.leases.clone(),
+            crash_point: self.crash_point.clone(),
             applier: self.applier,
             plan: self.plan.clone(),
             held: self.held.clone(),
@@ -130,7 +138,7 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_millis(10);
 impl<P: Process> Sim<P> {
     /// Creates an empty cluster at time zero. `factory` creates the process at each start and restart.
     pub fn new(seed: u64, factory: impl Fn(Boot) -> P + Send + Sync + 'static) -> Self {
-        Self::with_applier(seed, Arc::new(factory), Self::apply)
+        Self::with_applier(seed, Arc::new(move |boot, _| factory(boot)), Self::apply)
     }
 
     pub(crate) fn with_applier(seed: u64, factory: Factory<P>, applier: Applier<P>) -> Self {
@@ -153,6 +161,8 @@ impl<P: Process> Sim<P> {
             is_new_cluster: false,
             reboots_hosts: false,
             upgraded_factory: None,
+            leases: BTreeMap::new(),
+            crash_point: None,
             applied: Applied::default(),
             serial: 0,
             keys: Keys::default(),

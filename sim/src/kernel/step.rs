@@ -174,12 +174,22 @@ impl<P: Process> Sim<P> {
             return Ok(());
         }
 
-        host.disk.write(slot, (write.boot, serial), write.bytes);
+        let crash_point = self.count_write(node, slot);
+        if let Some(point) = crash_point.as_ref().filter(|point| !point.is_stored) {
+            return self.crash_at(point, node);
+        }
+
+        self.cluster.entries[node.get()].host.disk.write(slot, (write.boot, serial), write.bytes);
+        self.observe(&Happening::Durable { node, slot, serial })?;
+        if let Some(point) = crash_point {
+            return self.crash_at(&point, node);
+        }
+
+        let host = &mut self.cluster.entries[node.get()].host;
         if host.status == Status::Paused {
             host.confirmed.push((slot, serial));
-            return self.observe(&Happening::Durable { node, slot, serial });
+            return Ok(());
         }
-        self.observe(&Happening::Durable { node, slot, serial })?;
         self.input(node, serial, Input::Stored { slot, serial })
     }
 

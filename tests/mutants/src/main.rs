@@ -7,6 +7,7 @@ mod identity;
 mod kv;
 mod locks;
 mod paths;
+mod procedures;
 mod quorum;
 mod registers;
 mod restarts;
@@ -54,6 +55,8 @@ enum By {
     SmallSweep,
     /// The same with plans of quick restarts.
     RestartsSweep,
+    /// The same with plans of the voters' procedures.
+    ProceduresSweep,
     /// A plan in `tests/it/plans` under the grades, with its own seed or one of a few others.
     Plan(&'static str),
     /// A test of `tests/it`.
@@ -274,6 +277,7 @@ fn main() -> ExitCode {
         kv::MUTANTS,
         locks::MUTANTS,
         paths::MUTANTS,
+        procedures::MUTANTS,
         quorum::MUTANTS,
         registers::MUTANTS,
         restarts::MUTANTS,

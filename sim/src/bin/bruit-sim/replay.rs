@@ -18,7 +18,8 @@ pub(super) struct Arguments {
     /// The seed of the plan
     #[arg(required_unless_present = "from")]
     seed: Option<u64>,
-    /// The plan generator: mixed, small, restarts, layers, basic, wide, elections, generations, topology, store or locks
+    /// The plan generator: mixed, small, restarts, procedures, layers, basic, wide, elections, generations,
+    /// topology, store or locks
     #[arg(long, default_value_t)]
     plans: Generator,
     /// Run the plan in this file (the output of `--plan`) instead of generating one from a seed

@@ -26,7 +26,8 @@ pub(super) struct Arguments {
     /// The seed (default: the scenario's seed, or 1)
     #[arg(long)]
     seed: Option<u64>,
-    /// The plan generator: mixed, small, restarts, layers, basic, wide, elections, generations, topology, store or locks
+    /// The plan generator: mixed, small, restarts, procedures, layers, basic, wide, elections, generations,
+    /// topology, store or locks
     #[arg(long, default_value_t, conflicts_with = "scenario")]
     plans: Generator,
     /// Number of initial members (default: as in the scenario)

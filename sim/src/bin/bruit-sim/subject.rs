@@ -16,7 +16,8 @@ pub(super) struct RunSelector {
     /// scenario
     #[arg(value_name = "SEED|FILE|SCENARIO")]
     run: String,
-    /// The plan generator: mixed, small, restarts, layers, basic, wide, elections, generations, topology, store or locks
+    /// The plan generator: mixed, small, restarts, procedures, layers, basic, wide, elections, generations,
+    /// topology, store or locks
     #[arg(long, default_value_t)]
     plans: Generator,
     /// The seed for a scenario (default: the scenario's own seed)

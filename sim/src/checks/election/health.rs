@@ -97,7 +97,12 @@ impl Health {
                 && !quorum.sleeps()
                 && cx.world.voters.is_confirmed(node);
             let has_fault = is_late(index, cx.nodes) || cx.world.changes.failing_disks.contains(&index);
-            if !has_roster || has_fault || quorum.quorum_state() != QuorumState::Up {
+
+            // Voters with different leases ignore each other, and a reduced lease starts with a long wait.
+            let settings = &node.config().election;
+            let has_lease =
+                (settings.mode, settings.lease) == (cx.config.election.mode, cx.config.election.lease);
+            if !has_roster || !has_lease || has_fault || quorum.quorum_state() != QuorumState::Up {
                 self.members.insert(index, cx.at);
             }
 

@@ -126,17 +126,13 @@ impl Budget {
 /// Returns the traffic budget for the lease renewals to one voter. A leader renews three times per lease.
 /// With `lease_term` set and at least three voters, it renews ten times per term instead.
 fn lease_bytes_per_second(voters: u64, cx: &CheckContext<'_>) -> u64 {
-    let default_rate = cx.bounds.lease_bytes_per_second;
-    if voters < 3 {
-        return default_rate;
-    }
-
-    let terms = cx.world.indices().filter_map(|index| cx.node(index)?.extended_config().election.lease_term);
-    let Some(term) = terms.min() else { return default_rate };
-
-    let bytes =
-        (u128::from(default_rate) * cx.config.election.lease.as_nanos() * 10).div_ceil(term.as_nanos() * 3);
-    u64::try_from(bytes).unwrap_or(u64::MAX)
+    let per_lease = u128::from(cx.bounds.lease_bytes_per_second) * cx.config.election.lease.as_nanos();
+    let nodes = cx.world.indices().filter_map(|index| cx.node(index));
+    let rates = nodes.map(|node| match node.extended_config().election.lease_term {
+        Some(term) if voters >= 3 => (per_lease * 10).div_ceil(term.as_nanos() * 3),
+        _ => per_lease.div_ceil(node.config().election.lease.as_nanos()),
+    });
+    u64::try_from(rates.max().unwrap_or(0)).unwrap_or(u64::MAX)
 }
 
 /// Returns whether a datagram starts with a Join or the sender's own record. A node contacts silent seeds and

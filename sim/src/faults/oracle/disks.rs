@@ -116,7 +116,7 @@ impl Disks {
         self.0.iter().filter(|disk| members.contains(&disk.index))
     }
 
-    fn with_latest_roster(&self) -> Option<&Disk> {
+    pub(super) fn with_latest_roster(&self) -> Option<&Disk> {
         self.0.iter().filter(|disk| disk.generation().is_some()).max_by_key(|disk| disk.roster_version())
     }
 

@@ -7,6 +7,7 @@ use bruit_core::{Command, Config, Node, Time};
 
 use super::disks::Disks;
 use super::group::Group;
+use crate::faults::Plan;
 use crate::kernel::{Cluster, Memory, Op, Sim, Violation};
 
 /// The operator forces a roster once the disks have lacked a majority for this many leases. Until then, the
@@ -15,15 +16,45 @@ const PATIENCE_LEASES: u32 = 4;
 
 pub(super) struct Operator {
     patience: Duration,
+    /// Whether the plan has a fault after which the manual may ask for a forced roster.
+    has_cause: bool,
+    is_durable: bool,
+    has_named_voters: bool,
     lacks_majority_since: Option<Time>,
     /// The operator forces at most one roster, because that one must already work.
     has_forced_roster: bool,
 }
 
 impl Operator {
-    pub(super) fn new(config: &Config) -> Self {
-        let patience = config.election.lease * PATIENCE_LEASES;
-        Self { patience, lacks_majority_since: None, has_forced_roster: false }
+    pub(super) fn new(plan: &Plan, config: &Config) -> Self {
+        let ops = || plan.acts.iter().flat_map(|act| act.op.flatten());
+        Self {
+            patience: config.election.lease * PATIENCE_LEASES,
+            has_cause: ops().any(may_lose_roster),
+            is_durable: config.election.durable,
+            has_named_voters: ops().any(|op| matches!(op, Op::NameVoters { .. })),
+            lacks_majority_since: None,
+            has_forced_roster: false,
+        }
+    }
+
+    /// Returns whether the plan explains why the disks lack a majority. A crash of members that keep their
+    /// disks does not, at whichever write it occurs (rule E33).
+    fn can_explain_lost_majority(&self, sim: &Sim<Node>, disks: &Disks) -> bool {
+        let applied = sim.applied();
+        let has_diskless_restart = !self.is_durable && applied.crashes > 0;
+        let has_rival_commands = applied.first_rosters + u64::from(self.has_named_voters) > 1;
+
+        // Only named voters repeat a creation that has failed, and they need a majority for it.
+        let has_lost_member = disks.0.len() < sim.cluster().len();
+        let lacks_creator =
+            disks.with_latest_roster().is_none() && (!self.has_named_voters || has_lost_member);
+
+        self.has_cause
+            || has_diskless_restart
+            || has_rival_commands
+            || lacks_creator
+            || disks.has_lost_voter()
     }
 
     pub(super) fn repair(
@@ -51,7 +82,7 @@ impl Operator {
             // Without a quorum of replicas, a creation or a recovery needs all voters (rule I7).
             let lacks_replicas = group.needs_replicas && !disks.is_replica_quorum(&group.members);
             let is_stuck = group.is_stranded
-                || disks.needs_forced_roster()
+                || disks.needs_forced_roster() && self.can_explain_lost_majority(sim, disks)
                 || lacks_replicas && (disks.has_lost_voter() || disks.has_too_many_voters());
             if is_stuck && !self.has_forced_roster && sim.cluster().all_know_all() {
                 self.force_roster_when_due(sim, disks)?;
@@ -74,6 +105,12 @@ impl Operator {
         self.has_forced_roster = force_roster(sim, disks)?;
         Ok(())
     }
+}
+
+/// Returns whether an operation runs a member without its latest disk, or with an earlier release.
+fn may_lose_roster(op: &Op) -> bool {
+    matches!(op, Op::Restart { memory, .. } if *memory != Memory::Disk)
+        || matches!(op, Op::Clone { .. } | Op::Copy { .. } | Op::Former { .. } | Op::Downgrades)
 }
 
 /// Forces a roster, or removes one obstacle to that. Returns whether the roster was forced.

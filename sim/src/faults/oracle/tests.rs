@@ -2,7 +2,8 @@ use bruit_core::wire::Kind;
 use serde_json::json;
 
 use super::*;
-use crate::faults::{Preset, trial};
+use crate::faults::{Act, Preset, trial};
+use crate::kernel::Memory;
 use crate::network::{Filter, NetworkConfig};
 
 /// Runs the fault phase of three voters that have created the registers, and then suffer `faults`.
@@ -10,6 +11,8 @@ fn after_faults(faults: &[Op]) -> Result<(Oracle, Sim<Node>, Plan), Violation> {
     let acts = json!([
         { "at": "0s", "op": "set", "setting": "election.mode", "value": "lease" },
         { "at": "0s", "op": "set", "setting": "election.lease", "value": "2s" },
+        { "at": "0s", "op": "set", "setting": "election.durable", "value": true },
+        { "at": "0s", "op": "set", "setting": "election.confirm_roster", "value": true },
         { "at": "0s", "op": "name-voters", "voters": 3 },
         { "at": "9s", "op": "register", "node": "n1", "action": "put", "key": "k" },
     ]);
@@ -23,7 +26,7 @@ fn after_faults(faults: &[Op]) -> Result<(Oracle, Sim<Node>, Plan), Violation> {
 
     let config = plan.config();
     let oracle = Oracle::new(Checks::new(&config, trial::ROUND_TRIP, 0).only(&["CM7"]), &config);
-    let mut sim = trial::nodes(1, config);
+    let mut sim = trial::simulation(&plan);
     sim.check(oracle.clone());
     trial::begin(&mut sim, &plan)?;
     sim.run_for(Duration::from_secs(12))?;
@@ -48,6 +51,21 @@ fn quorum_serves_while_a_failing_disk_stays() -> Result<(), Violation> {
 #[test]
 fn operator_repairs_a_cluster_that_has_lost_its_majority() -> Result<(), Violation> {
     let (oracle, mut sim, plan) = after_faults(&[1, 2].map(|number| Op::Crash { node: Index(number) }))?;
+    oracle.serve_with_quorum(&mut sim, &plan)?;
+    assert_eq!(sim.applied().forced_rosters, 1);
+    Ok(())
+}
+
+#[test]
+fn operator_forces_a_roster_only_if_the_plan_explains_the_lost_majority() -> Result<(), Violation> {
+    let wipe = |node| [Op::Crash { node }, Op::Restart { node, memory: Memory::Amnesia }];
+    let wipes = [Index(1), Index(2)].map(wipe).concat();
+    let (oracle, mut sim, mut plan) = after_faults(&wipes)?;
+
+    let violation = oracle.serve_with_quorum(&mut sim, &plan).expect_err("the plan loses no disk");
+    assert_eq!((violation.check, sim.applied().forced_rosters), ("CE6", 0));
+
+    plan.acts.extend(wipes.into_iter().map(|op| Act { at: Duration::ZERO, op }));
     oracle.serve_with_quorum(&mut sim, &plan)?;
     assert_eq!(sim.applied().forced_rosters, 1);
     Ok(())

@@ -73,6 +73,8 @@ impl Op {
             Self::Former { nodes }
             | Self::WithoutCoordination { nodes }
             | Self::SetFor { nodes, .. }
+            | Self::SetLease { nodes, .. }
+            | Self::CrashAtWrite { nodes, .. }
             | Self::Face { nodes, .. }
             | Self::Service { nodes }
             | Self::Learn { nodes } => retain_in_group(nodes, visit),

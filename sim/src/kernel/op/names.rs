@@ -103,4 +103,6 @@ names! {
     Upgrade => "upgrade",
     HealQuorumFirst => "heal-quorum-first",
     ShardRequest => "shard-request",
+    CrashAtWrite => "crash-at-write",
+    SetLease => "set-lease",
 }

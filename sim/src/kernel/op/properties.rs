@@ -62,6 +62,7 @@ impl Op {
                 | Self::Learn { .. }
                 | Self::KeyFile { .. }
                 | Self::NameVoters { .. }
+                | Self::SetLease { .. }
                 | Self::NewCluster
                 | Self::Lose { .. }
         )
