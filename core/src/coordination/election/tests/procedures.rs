@@ -177,6 +177,24 @@ fn former_leader_acknowledges_its_change_only_once_all_voters_have_it() {
 
 // Rule E33.
 #[test]
+fn two_authors_that_crash_after_storing_their_first_rosters_elect_a_leader() {
+    let mut cluster = Cluster::stopped(3);
+    cluster.lan.stalled_slot = Some(Slot::Roster);
+    cluster.start(1..=3, |_| {});
+    for author in [1, 2] {
+        let write =
+            |lan: &Lan| lan.stored.iter().position(|write| (write.0, write.1) == (author, Slot::Roster));
+        assert!(cluster.within(30, write).is_some());
+        cluster.lan.nodes.remove(&author);
+    }
+
+    cluster.lan.stalled_slot = None;
+    cluster.start([1, 2], |_| {});
+    assert!(cluster.elects_within(30));
+}
+
+// Rule E33.
+#[test]
 fn directory_that_has_lost_its_roster_is_no_founder() {
     let mut cluster = Cluster::running(3);
     cluster.lan.nodes.remove(&3);

@@ -14,6 +14,7 @@ use crate::api::roster::Seat;
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::{NodeId, Slot};
 use crate::context::{Ctx, Signal};
+use crate::status::Tally;
 use crate::swim::Peers;
 
 impl Rosters {
@@ -43,7 +44,7 @@ impl Rosters {
             })
         };
         let tally = local.count_reconnected(peers);
-        let has_majority = tally.has_quorum() || tally.voters == 0;
+        let has_majority = tally.has_quorum() || tally.voters == 0 || self.has_majority_of_founders(peers);
 
         // A roster of an earlier release has no generation. Deriving one before all records are known could
         // create a second generation, because the newer rosters already have one.
@@ -57,6 +58,20 @@ impl Rosters {
             // immediately, and may have a later version.
             self.fetch_newer(peers, cx);
         }
+    }
+
+    /// Whether the processes that founded this roster are still a majority, and have no other. They show that the
+    /// roster is recent, even if a second author has created one during this node's crash.
+    fn has_majority_of_founders(&self, peers: Peers<'_>) -> bool {
+        let is_blank_founder = |id| {
+            peers.voter_addr(id).is_some()
+                && !peers.roster_ref(id).is_some()
+                && peers.boot_of(id).is_some_and(|boot| self.founders.lists(boot))
+        };
+        let has_reconnected = self.local.has_reconnected(peers);
+        let voters = self.local.awaited_nodes();
+        Tally::of(voters.map(|(id, seat)| !seat.removed && (has_reconnected(id) || is_blank_founder(id))))
+            .has_quorum()
     }
 
     /// Whether this node has had time to learn the other members' rosters, and no fetch is in progress.
