@@ -7,10 +7,10 @@ use bruit_core::shards::ShardSet;
 use bruit_core::{Broadcast, Command, Expect, Query, Time, Write};
 
 use super::check::Violation;
-use super::crash_point::CrashPoint;
 use super::happening::Memory;
 use super::op::{LeaderFault, Op, Release};
 use super::payload::payload;
+use super::sim::CrashPoint;
 use super::sim::Sim;
 use crate::base::Index;
 use crate::network::Partition;

@@ -1,9 +1,8 @@
 //! Crashes at a chosen disk write. A crash at a chosen time rarely falls between two writes of one procedure.
 
-use core::time::Duration;
+use bruit_core::Slot;
 
-use bruit_core::{Slot, Time};
-
+use super::sim::CrashPoint;
 use super::{Memory, Op, Sim, Violation};
 use crate::base::Index;
 use crate::process::{Process, Status};
@@ -11,18 +10,6 @@ use crate::process::{Process, Status};
 /// A load writes these slots all the time, so counting them would hide the writes of the voters' procedures.
 const UNCOUNTED_SLOTS: [Slot; 6] =
     [Slot::SeenSet, Slot::Map, Slot::Kv, Slot::KvRecent, Slot::KvLatest, Slot::Members];
-
-/// An [`Op::CrashAtWrite`] that waits for its write.
-#[derive(Clone, Debug)]
-pub(super) struct CrashPoint {
-    pub(super) nodes: Vec<Index>,
-    /// The number of writes that still complete.
-    pub(super) skip: u32,
-    pub(super) is_stored: bool,
-    pub(super) crashes_all: bool,
-    pub(super) down: Duration,
-    pub(super) until: Time,
-}
 
 impl<P: Process> Sim<P> {
     /// Counts a write that is about to complete. Returns the crash point if this write reaches it.

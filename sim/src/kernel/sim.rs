@@ -10,7 +10,6 @@ use bruit_core::{Boot, Time};
 use super::applied::Applied;
 use super::check::{Check, Violation};
 use super::cluster::Cluster;
-use super::crash_point::CrashPoint;
 use super::keys::Keys;
 use super::op::Op;
 use super::recorder::Recorder;
@@ -20,6 +19,18 @@ use crate::network::{CutId, DatagramId, Filter, Lost};
 use crate::process::engine::Engine;
 use crate::process::queue::Due;
 use crate::process::{Epochs, Io, Process};
+
+/// An [`Op::CrashAtWrite`] that waits for its write.
+#[derive(Clone, Debug)]
+pub(super) struct CrashPoint {
+    pub(super) nodes: Vec<Index>,
+    /// The number of writes that still complete.
+    pub(super) skip: u32,
+    pub(super) is_stored: bool,
+    pub(super) crashes_all: bool,
+    pub(super) down: Duration,
+    pub(super) until: Time,
+}
 
 /// A simulated cluster of processes `P`.
 ///
