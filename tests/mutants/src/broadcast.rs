@@ -73,9 +73,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "an-absent-origin-is-forgotten",
         checks: &["CB2"],
         patches: &[(
-            LOG,
-            "        if self.absent.len() > ABSENT_MAX\n",
-            "        if !self.absent.is_empty()\n",
+            "core/src/data/broadcast/log/absent.rs",
+            "self.absent.kept.len().saturating_sub(ABSENT_MAX);",
+            "{ self.drop_seen_set(cx.now); self.absent.dropped_before = Time::ZERO; 0_usize };",
         )],
         by: By::Scenario(
             "broadcast::experiments::no_message_is_redelivered_after_partitioned_members_forget_each_other",

@@ -142,15 +142,16 @@ pub struct BroadcastConfig {
     /// The size in bytes of the payload cache that serves repair requests. 4 KiB to 1 GiB, and at least three
     /// times `payload_bytes_max`.
     ///
-    /// When the cache is full, it evicts the oldest payload of the sender that uses the most space (rule C5).
+    /// When the cache is full, it evicts the oldest payload of any sender. Up to a sixteenth of it protects the
+    /// last messages of each live sender from a flood (rule C5).
     /// Store updates in transit have a separate budget of the same size.
     ///
     /// Default 4 MiB (not benchmarked). The cache limits how much can be recovered after a partition, so set
     /// it to the broadcast rate times the longest partition that must lose nothing. Every member needs this
     /// memory.
     ///
-    /// Below 256 KiB, as in [`Config::small`](crate::Config::small), the cache evicts the oldest payload of
-    /// any origin. The node then also keeps fewer finished relay tasks and arrival times, and frees idle send
+    /// Below 256 KiB, as in [`Config::small`](crate::Config::small), the cache has no such protected
+    /// share. The node then also keeps fewer finished relay tasks and arrival times, and frees idle send
     /// queues and spare [`Outbox`](crate::Outbox) capacity.
     pub cache_bytes_max: u32,
     /// The maximum bytes of this node's broadcasts that may be queued or in flight. 1 to half of

@@ -185,7 +185,7 @@ impl Broadcast {
                 }
 
                 self.run_forward_task(from, id, task, Some(handle), peers, cx);
-                self.log.evict(cx);
+                self.log.evict(peers, cx);
             }
             InsertResult::Known => {
                 cx.stats.broadcasts_duplicate += 1;
@@ -353,6 +353,6 @@ impl Broadcast {
     pub(crate) fn on_stored(&mut self, serial: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.log.on_stored(serial, cx);
         self.process_events(peers, cx);
-        self.log.evict(cx);
+        self.log.evict(peers, cx);
     }
 }

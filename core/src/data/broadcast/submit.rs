@@ -60,7 +60,7 @@ impl Broadcast {
         self.log.cache.release(handle);
 
         self.process_events(peers, cx);
-        self.log.evict(cx);
+        self.log.evict(peers, cx);
         Ok(id)
     }
 

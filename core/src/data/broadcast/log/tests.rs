@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use super::*;
 use crate::api::stats::Stats;
+use crate::base::limits::ABSENT_MAX;
 use crate::config::Config;
 use crate::context::Signals;
 use crate::link::{Link, Outbox};
@@ -50,10 +51,47 @@ impl Harness {
         call(&mut self.log, &cx)
     }
 
+    /// Evicts as a node whose only live peer is [`OTHER`].
+    fn evict(&mut self) {
+        let mut lan = crate::lan::Lan::new(2);
+        lan.run(2_000);
+        self.with(|log, cx| log.evict(lan.nodes[&ME.0].subsystems().membership.peers(), cx));
+    }
+
+    /// Delivers the first `count` messages of an origin, of about 1 KiB each, and lets a second pass.
+    fn receive(&mut self, origin: u64, count: u64) {
+        let item = encode_item("t", &[0; 890]);
+        for seq in 1..=count {
+            let id = MessageId { origin: NodeId(origin), epoch: 1, seq }.into();
+            let message = NewMessage { id, item: &item, age: Duration::ZERO, hops: 1, hidden: false };
+            self.with(|log, cx| log.insert(&message, cx));
+        }
+
+        while let Some(event) = self.log.pop_event() {
+            if let Event::Ready(handle) = event {
+                self.log.cache.deliver(handle);
+            }
+        }
+        self.now = self.now + Duration::from_secs(1);
+    }
+
+    /// Lets [`OTHER`] send two messages and fail, before enough further origins depart to fill the table.
+    fn after_churn(absence: Absence) -> Self {
+        let mut harness = Self::new(Order::Arrival);
+        harness.receive(OTHER.0, 2);
+        harness.with(|log, cx| log.on_absent(OTHER, Absence::MayReturn, cx));
+
+        for origin in (10..).take(ABSENT_MAX) {
+            harness.receive(origin, 1);
+            harness.with(|log, cx| log.on_absent(NodeId(origin), absence, cx));
+        }
+        harness
+    }
+
     fn evict_half(&mut self) {
         self.config.broadcast.cache_bytes_max =
             u32::try_from(self.log.cache.bytes() / 2).expect("it is small");
-        self.with(Log::evict);
+        self.evict();
     }
 
     /// Inserts a message that was sent `age` seconds ago.
@@ -334,7 +372,7 @@ fn local_message_that_a_member_needs_is_evicted_last() {
         let mut harness = Harness::new(Order::Arrival);
         harness.config.broadcast.cache_bytes_max = 256 << 10;
 
-        // The local origin takes the most space, so it would lose its message first.
+        // The local message is the oldest, and exceeds the floor.
         let senders = (2..12).map(|origin| MessageId { origin: NodeId(origin), ..local });
         for id in core::iter::once(local).chain(senders) {
             let item = encode_item("t", &vec![0; if id == local { 60_000 } else { 30_000 }]);
@@ -351,7 +389,7 @@ fn local_message_that_a_member_needs_is_evicted_last() {
         if is_needed {
             harness.with(|log, cx| log.mark_needed(local, cx));
         }
-        harness.with(Log::evict);
+        harness.evict();
         harness.log.find(local.into()).is_some()
     };
 
@@ -372,7 +410,7 @@ fn fingerprint_of_a_sender_changes_with_its_highest_sequence_number() {
     assert_ne!(harness.log.fingerprint(OTHER), before);
 
     harness.events();
-    harness.with(|log, cx| log.on_absent(OTHER, cx));
+    harness.with(|log, cx| log.on_absent(OTHER, Absence::MayReturn, cx));
     assert!(harness.log.fingerprint(OTHER).is_none() && harness.log.cache.len() == 0);
 
     assert!(!harness.log.on_present(OTHER, |epoch| epoch == 0) && harness.log.fingerprint(OTHER).is_none());
@@ -380,24 +418,38 @@ fn fingerprint_of_a_sender_changes_with_its_highest_sequence_number() {
     assert!(!harness.insert(1, 2), "the seen set is kept");
 }
 
+// Rule C5.
 #[test]
-fn oldest_former_member_is_forgotten_when_too_many_are_tracked() {
+fn oldest_messages_are_evicted_first_down_to_the_floor_of_a_live_origin() {
     let mut harness = Harness::new(Order::Arrival);
-    let id_of = |origin| MessageId { origin: NodeId(origin), epoch: 1, seq: 1 }.into();
-    let item = encode_item("t", b"x");
-
-    for origin in 10..=10 + ABSENT_MAX as u64 {
-        assert_eq!(harness.log.has(id_of(10)), origin > 10);
-        let message =
-            NewMessage { id: id_of(origin), item: &item, age: Duration::ZERO, hops: 1, hidden: false };
-        harness.with(|log, cx| {
-            log.insert(&message, cx);
-            log.on_absent(NodeId(origin), cx);
-        });
+    harness.config.broadcast.cache_bytes_max = 256 << 10;
+    for (origin, count) in [(OTHER.0, 60), (3, 60), (4, 60), (5, 230)] {
+        harness.receive(origin, count);
     }
 
-    assert!(!harness.log.has(id_of(10)), "the message may be delivered again");
-    assert!(harness.log.has(id_of(11)));
+    harness.evict();
+    let cached = [2, 3, 4, 5].map(|origin| harness.log.epochs(NodeId(origin))[0].cached.len());
+    assert_eq!(cached, [7, 0, 18, 230]);
+}
+
+// Rule C18.
+#[test]
+fn oldest_former_member_is_forgotten_when_too_many_are_tracked() {
+    let mut harness = Harness::after_churn(Absence::MayReturn);
+    assert!(harness.log.epochs(OTHER).is_empty() && harness.log.all().count() == ABSENT_MAX);
+
+    // It returns with the messages from before the partition, and with a later one.
+    for (seq, age) in [(2, ABSENT_MAX as u64), (1, ABSENT_MAX as u64), (3, 500)] {
+        harness.insert_aged(1, seq, age);
+    }
+    assert_eq!(harness.events(), ["lost 1:1-2", "1:3"]);
+}
+
+// Rule C18.
+#[test]
+fn origins_that_have_left_do_not_displace_one_that_may_return() {
+    let harness = Harness::after_churn(Absence::Left);
+    assert!(harness.log.has(id(1, 2).into()) && harness.log.all().count() == ABSENT_MAX);
 }
 
 // Rule C4.
@@ -417,7 +469,7 @@ fn epoch_that_only_the_local_disk_knows_does_not_change_the_fingerprint() {
     let mut restored = Harness::new(Order::Arrival);
     restored.insert(2, 1);
     restored.insert(3, 1);
-    restored.with(|log, cx| log.on_absent(OTHER, cx));
+    restored.with(|log, cx| log.on_absent(OTHER, Absence::MayReturn, cx));
     restored.log.on_present(OTHER, |epoch| epoch <= 2);
 
     let mut peer = Harness::new(Order::Arrival);

@@ -29,10 +29,10 @@ pub(super) fn intermediary_for(silent: NodeId, bcx: &mut BroadcastCtx<'_, '_>) -
     }
 
     let BroadcastCtx { peers, links, rng, .. } = bcx;
-    let is_eligible = |id| peers.is_responsive(id) && !links.is_silent(id);
+    let is_eligible = |id| peers.is_responsive(id) && !links.is_silent(id) && peers.has_data(id);
     let any =
         || peers.is_responsive(silent).then(|| peers.random_peer(rng, is_eligible))?.map(|other| other.id);
-    peers.intermediary_for(silent).or_else(any)
+    peers.intermediary_for(silent).filter(|id| peers.has_data(*id)).or_else(any)
 }
 
 /// Chooses the member (the delegate) that forwards a message to a part of the ring. Consecutive messages of
@@ -48,7 +48,8 @@ pub(super) fn delegate(ring: &Ring, part: &Part, id: Payload, bcx: &BroadcastCtx
 
     let is_eligible =
         |id| bcx.peers.is_responsive(id) && !bcx.links.is_silent(id) && !bcx.links.is_lagging(id, bcx.cx.now);
-    ring.delegate(part, random, |id| is_eligible(id) && bcx.peers.intermediary_for(id).is_none())
+    let can_relay = |id| bcx.peers.has_data(id);
+    ring.delegate(part, random, can_relay, |id| is_eligible(id) && bcx.peers.intermediary_for(id).is_none())
 }
 
 /// Registers a delegated part of a forward task under a unique random tag, and sends the message to its

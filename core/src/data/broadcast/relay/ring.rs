@@ -247,6 +247,7 @@ impl Ring {
         &self,
         part: &Part,
         random: u64,
+        can_relay: impl Fn(NodeId) -> bool,
         is_eligible: impl Fn(NodeId) -> bool,
     ) -> NodeId {
         /// The number of members that are tried.
@@ -255,8 +256,13 @@ impl Ring {
         let start = usize::try_from((u128::from(random) * members.len() as u128) >> 64)
             .expect("the index is below the length");
         let candidate = |step: usize| members[(start + step) % members.len()].1;
-        let mut tried = (0..members.len().min(CANDIDATES_MAX)).map(candidate);
-        tried.find(|id| is_eligible(*id)).unwrap_or_else(|| candidate(0))
+        if members.len() == 1 {
+            return candidate(0);
+        }
+
+        let capable = || (0..members.len()).map(candidate).filter(|id| can_relay(*id));
+        let eligible = capable().take(CANDIDATES_MAX).find(|id| is_eligible(*id));
+        eligible.or_else(|| capable().next()).unwrap_or_else(|| candidate(0))
     }
 }
 
@@ -314,7 +320,7 @@ mod tests {
             prop_assert!(by_zone || split.len() <= parts + 3);
 
             for part in split {
-                let delegate = ring.delegate(part, u64::MAX / 3, |_| false);
+                let delegate = ring.delegate(part, u64::MAX / 3, |_| true, |_| false);
                 let index = ring.members.iter().find(|(_, id)| *id == delegate).expect("a member");
                 prop_assert!(part.arc.contains(index.0));
             }
@@ -348,7 +354,7 @@ mod tests {
     fn delegate_selection_skips_ineligible_members() {
         let ring = ring(1, 20);
         let part = ring.part(0, u64::MAX);
-        let chosen = ring.delegate(&part, 0, |id| id == ring.members[3].1);
+        let chosen = ring.delegate(&part, 0, |_| true, |id| id == ring.members[3].1);
         assert_eq!(chosen, ring.members[3].1);
     }
 }

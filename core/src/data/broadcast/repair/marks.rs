@@ -6,10 +6,10 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::super::log::Log;
+use super::super::log::{Epoch, Log};
 use super::super::{BroadcastCtx, Timer};
 use super::{Repairs, state_of};
-use crate::base::id::NodeId;
+use crate::base::id::{MemberState, NodeId};
 use crate::base::time::Time;
 use crate::config::{FirstPhase, Repair};
 use crate::link::DatagramWriter;
@@ -50,7 +50,7 @@ impl Repairs {
         }
 
         self.next_busy_digest_at = bcx.cx.now + settings.quiet_after;
-        if let Some(peer) = bcx.peers.random_peer(bcx.rng, |_| true) {
+        if let Some(peer) = bcx.peers.random_peer(bcx.rng, |id| bcx.peers.has_data(id)) {
             self.send_recent_digest(peer.id, bcx);
         }
     }
@@ -79,7 +79,13 @@ impl Repairs {
             self.marks.recent_changes().iter().filter(|(_, changed_at)| now.since(*changed_at) <= within);
         let known =
             recent.flat_map(|(origin, _)| bcx.log.published(origin).map(move |epoch| (origin, epoch)));
-        known.map(|(origin, epoch)| state_of(origin, epoch, purpose, now)).collect()
+
+        // A new member has just learnt the marks of all departed origins. Anti-entropy spreads those.
+        let is_current = |(origin, epoch): &(NodeId, &Epoch)| {
+            epoch.ages.age_of(epoch.seen.top(), now) < bcx.settings().lost_after
+                || bcx.peers.shown_state(*origin).is_none_or(MemberState::is_live)
+        };
+        known.filter(is_current).map(|(origin, epoch)| state_of(origin, epoch, purpose, now)).collect()
     }
 
     /// Checks that the high-water marks used by anti-entropy are consistent with the log.

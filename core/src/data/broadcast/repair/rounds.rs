@@ -23,7 +23,8 @@ impl Repairs {
         let states = self.recent(within, purpose, bcx);
         if purpose == Purpose::Ask || !states.is_empty() {
             let mut chosen = Vec::new();
-            bcx.peers.choose(fanout(&rounds, bcx.peers.others()), bcx.rng, &mut chosen, |_| true);
+            let count = fanout(&rounds, bcx.peers.others());
+            bcx.peers.choose(count, bcx.rng, &mut chosen, |id| bcx.peers.has_data(id));
             for to in chosen {
                 send_states(to, purpose, &states, bcx);
             }
