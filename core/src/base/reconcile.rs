@@ -31,9 +31,7 @@ mod tree;
 pub(crate) use comparison::Comparison;
 pub(crate) use exchange::Exchange;
 pub(crate) use sync::Sync;
-#[cfg(test)]
-pub(crate) use tree::id_at;
-pub(crate) use tree::{Fingerprints, Part, Tree, position};
+pub(crate) use tree::{Fingerprints, Part, Tree, id_at, position};
 
 use core::net::SocketAddr;
 

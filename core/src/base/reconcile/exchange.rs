@@ -87,9 +87,15 @@ impl Exchange {
     }
 
     /// Sends the top-level fingerprints, granting a byte budget (`credit`) so small that the peer cannot
-    /// respond.
-    pub(crate) fn send_summary(&mut self, tree: &impl Fingerprints, to: Peer, credit: u32, cx: &mut Ctx<'_>) {
-        self.send_parts(tree, to, credit, cx);
+    /// respond. Returns them.
+    pub(crate) fn send_summary(
+        &mut self,
+        tree: &impl Fingerprints,
+        to: Peer,
+        credit: u32,
+        cx: &mut Ctx<'_>,
+    ) -> [u64; SUB_RANGES] {
+        self.send_parts(tree, to, credit, cx)
     }
 
     fn send_parts(

@@ -43,6 +43,19 @@ impl KeyRange {
         Self { prefix: self.prefix | index << (28 - 4 * self.depth), depth: self.depth + 1 }
     }
 
+    /// Returns the range of which this one is a sub-range, and its index there. The root has no parent.
+    pub(crate) fn parent(self) -> Option<(Self, usize)> {
+        let depth = self.depth.checked_sub(1)?;
+        let shift = 28 - 4 * depth;
+        let index = self.prefix >> shift & 0xf;
+        Some((Self { prefix: self.prefix ^ index << shift, depth }, index as usize))
+    }
+
+    /// Returns the narrowest range that contains a position.
+    pub(crate) const fn leaf(position: u64) -> Self {
+        Self { prefix: (position >> 32) as u32, depth: Self::DEPTH_MAX }
+    }
+
     /// Returns the first position in the range.
     pub(crate) const fn first(self) -> u64 {
         (self.prefix as u64) << 32

@@ -1,5 +1,7 @@
 //! Tests of the KV store on a few nodes without packet loss, and of its table's pure rules.
 
+mod busy;
+
 use core::time::Duration;
 use std::string::{String, ToString as _};
 use std::vec::Vec;

@@ -74,6 +74,8 @@ impl Kv {
         let keys: Vec<Key> = withheld.map(|(key, _)| key.clone()).collect();
 
         self.unverified = None;
+        // A pass may have checked these keys off.
+        self.pass = None;
         self.erase(&keys, cx);
     }
 }

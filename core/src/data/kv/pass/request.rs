@@ -1,0 +1,153 @@
+//! The messages of one round of a pass (rule D18). Every release with the initial sync responds to them.
+
+use alloc::vec::Vec;
+
+use crate::base::id::NodeId;
+use crate::config::Config;
+use crate::context::Ctx;
+use crate::reconcile::{KV_RECENT, Peer, position};
+use crate::wire::{self, COMPARE_RANGE_BYTES, Compare, KeyRange, RECONCILE_BYTES, SUB_RANGES, Want};
+
+/// Marks a comparison whose fingerprints only select a response. No configuration grants this credit.
+pub(super) const CREDIT_DESCRIBE: u32 = u32::MAX;
+/// No description fits into this credit, so the receiver responds only with its summary.
+const CREDIT_SUMMARY: u32 = 2;
+
+/// Real fingerprints are even, so this one makes the receiver describe a range.
+pub(super) const DESCRIBE: u64 = 1;
+/// The fingerprint of an empty range makes the receiver send its entries.
+pub(super) const EMPTY: u64 = 0;
+
+const ID_BYTES: usize = size_of::<u64>();
+/// A round has one datagram of each kind of key for this many ranges of its window.
+const RANGES_PER_KEY_DATAGRAM: usize = 4;
+
+/// What a round may ask for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// Only descriptions, because entries are still on their way.
+    Descriptions,
+    /// Descriptions and entries.
+    Entries,
+    /// Little, and without relying on earlier descriptions, because the last rounds have achieved nothing.
+    Recheck,
+}
+
+/// Collects the requests of one round, up to its limits.
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) scope: Scope,
+    window: usize,
+    /// The bytes of one datagram, without the headers of two messages.
+    room: usize,
+    ranges: Vec<(KeyRange, [u64; SUB_RANGES])>,
+    keys: Vec<NodeId>,
+    /// The keys whose entries are requested together with their fingerprints.
+    changing_keys: Vec<NodeId>,
+}
+
+impl Request {
+    fn new(scope: Scope, window: usize, config: &Config) -> Self {
+        let room = config.short_payload_max() - 2 * RECONCILE_BYTES;
+        Self { scope, window, room, ranges: Vec::new(), keys: Vec::new(), changing_keys: Vec::new() }
+    }
+
+    pub(super) fn descriptions(window: usize, config: &Config) -> Self {
+        Self::new(Scope::Descriptions, window, config)
+    }
+
+    pub(super) fn entries(window: usize, config: &Config) -> Self {
+        Self::new(Scope::Entries, window, config)
+    }
+
+    /// The description of a single range always fits into the receiver's budget.
+    pub(super) fn recheck(config: &Config) -> Self {
+        Self::new(Scope::Recheck, 1, config)
+    }
+
+    pub(super) const fn has_room_for_range(&self) -> bool {
+        self.ranges.len() < self.window
+    }
+
+    /// Whether the next range may ask for entries. Each message can cause a full response, so only one does.
+    pub(super) fn may_fetch_range(&self) -> bool {
+        self.scope == Scope::Entries && self.ranges.len() < self.room / COMPARE_RANGE_BYTES
+    }
+
+    pub(super) fn add_range(&mut self, range: KeyRange, parts: [u64; SUB_RANGES]) {
+        self.ranges.push((range, parts));
+    }
+
+    pub(super) fn has_room_for_key(&self) -> bool {
+        let datagrams = self.window.div_ceil(RANGES_PER_KEY_DATAGRAM);
+        self.scope != Scope::Descriptions
+            && self.keys.len() < datagrams * (self.room / ID_BYTES)
+            && self.changing_keys.len() < datagrams * self.changing_keys_per_datagram()
+    }
+
+    const fn changing_keys_per_datagram(&self) -> usize {
+        self.room / (COMPARE_RANGE_BYTES + ID_BYTES)
+    }
+
+    pub(super) fn add_key(&mut self, id: NodeId) {
+        self.keys.push(id);
+    }
+
+    pub(super) fn add_changing_key(&mut self, id: NodeId) {
+        self.changing_keys.push(id);
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = NodeId> {
+        self.keys.iter().chain(&self.changing_keys).copied()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.ranges.is_empty() && self.ids().next().is_none()
+    }
+
+    pub(super) fn fetches_entries(&self) -> bool {
+        self.ids().next().is_some() || self.ranges.iter().any(|(_, parts)| parts.contains(&EMPTY))
+    }
+
+    pub(super) fn send(&self, to: Peer, cx: &mut Ctx<'_>) {
+        // The receiver handles a datagram in one step, so it lists exactly the versions that it sends.
+        for ids in self.changing_keys.chunks(self.changing_keys_per_datagram()) {
+            let leaf = |id: &NodeId| (KeyRange::leaf(position(*id)), [DESCRIBE; SUB_RANGES]);
+            send_datagram(&ids.iter().map(leaf).collect::<Vec<_>>(), ids, CREDIT_DESCRIBE, to, cx);
+        }
+        for ids in self.keys.chunks(self.room / ID_BYTES) {
+            send_datagram(&[], ids, CREDIT_DESCRIBE, to, cx);
+        }
+
+        // The root goes last, because it also requests the summary that ends the round.
+        for ranges in self.ranges.chunks(self.room / COMPARE_RANGE_BYTES).rev() {
+            send_datagram(ranges, &[], CREDIT_DESCRIBE, to, cx);
+        }
+        if self.ranges.first().is_none_or(|(range, _)| *range != KeyRange::ROOT) {
+            send_datagram(&[(KeyRange::ROOT, [DESCRIBE; SUB_RANGES])], &[], CREDIT_SUMMARY, to, cx);
+        }
+    }
+}
+
+fn send_datagram(
+    ranges: &[(KeyRange, [u64; SUB_RANGES])],
+    ids: &[NodeId],
+    credit: u32,
+    to: Peer,
+    cx: &mut Ctx<'_>,
+) {
+    let mut datagram = cx.short_datagram(to.addr, to.id);
+    if !ranges.is_empty() {
+        let mut bytes = Vec::new();
+        for (range, parts) in ranges {
+            wire::put_compare_range(&mut bytes, *range, parts);
+        }
+        datagram.push(&Compare::of(KV_RECENT, credit, &bytes).into());
+    }
+
+    if !ids.is_empty() {
+        let bytes: Vec<u8> = ids.iter().flat_map(|id| id.0.to_le_bytes()).collect();
+        datagram.push(&Want::of(KV_RECENT, credit, &bytes).into());
+    }
+    datagram.send();
+}
