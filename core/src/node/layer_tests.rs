@@ -128,3 +128,16 @@ fn member_with_only_membership_is_reported_and_holds_no_keys() {
     lan.run(20_000);
     assert_eq!((lan.nodes[&1].kv().members_without(), lan.nodes[&2].kv().get("key")), (1, None));
 }
+
+#[test]
+#[ignore = "long"]
+fn members_with_only_membership_are_not_asked_to_relay() {
+    let mut layers = [Layers::MEMBERSHIP; 40];
+    layers[..4].fill(Layers::DATA);
+    let mut lan = cluster(&layers);
+
+    lan.command(4, Command::Kv(vec![Write::put("key", "value")]));
+    lan.command(4, Command::Leave { within: Duration::ZERO });
+    lan.run(20);
+    assert!((1..=3).all(|id| lan.nodes[&id].kv().get("key").is_some()));
+}

@@ -30,6 +30,13 @@ impl<'a> View<'a> {
         !self.locks.supports_ttls
     }
 
+    /// Returns the number of holders and waiters that this node tracks as the leader. At
+    /// [`LOCK_PLACES_MAX`](crate::limits::LOCK_PLACES_MAX), further requests wait.
+    #[must_use]
+    pub const fn table_len(self) -> usize {
+        self.locks.table.len
+    }
+
     /// Returns whether this node is the leader and has no room for another waiter.
     #[doc(hidden)]
     #[must_use]

@@ -15,6 +15,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::extension::Extension;
+use crate::api::action::Member;
 use crate::api::register::Fence;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::limits::SHARDS_MAX;
@@ -135,10 +136,15 @@ fn decode_extension(record: &[u8]) -> Option<Extension> {
     Extension::decode(entries.filter(|pair| pair[0] == EXTENSION_MARK).map(|pair| pair[1]))
 }
 
-/// Returns the records of the current processes of all members that have not left, ordered by id.
-pub(super) fn records(set_name: &str, maps: Maps<'_>, membership: &Membership) -> Vec<Record> {
+/// Returns the records of the current processes of those `members` that have not left.
+pub(super) fn records<'a>(
+    set_name: &str,
+    members: impl Iterator<Item = Member<'a>>,
+    maps: Maps<'_>,
+    membership: &Membership,
+) -> Vec<Record> {
     let key = key(set_name);
-    let members = membership.members.members().filter(|member| member.state != MemberState::Left);
+    let members = members.filter(|member| member.state != MemberState::Left);
     let records = members.filter_map(|member| {
         let bytes = maps.get(member.id, &key)?.bytes;
         Some(Record {
@@ -157,7 +163,7 @@ pub(crate) fn participants(set_name: &str, maps: Maps<'_>, membership: &Membersh
         let is_damped = is_live && !participant.state.is_live();
         if is_damped { Participant { state: MemberState::Alive, ..participant } } else { participant }
     };
-    records(set_name, maps, membership).into_iter().map(undamped).collect()
+    records(set_name, membership.members.members(), maps, membership).into_iter().map(undamped).collect()
 }
 
 /// Returns the names of the sets that have a participant, in ascending order.

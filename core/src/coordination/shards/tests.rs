@@ -404,7 +404,10 @@ fn shard_set_starts_although_a_member_map_stays_missing() {
     lan.command(1, Command::NameVoters(Voters::with_ids([(NodeId(1), std::string::String::from("node-1"))])));
     lan.run(10_000);
 
-    let is_missing_maps = |lan: &Lan| lan.nodes[&2].subsystems().upper.get().store.is_missing_maps();
+    let is_missing_maps = |lan: &Lan| {
+        let node = lan.nodes[&2].subsystems();
+        node.upper.get().store.is_missing_maps(node.membership.peers())
+    };
     lan.dropped_kinds = vec![Kind::Publish];
     lan.command(1, Command::Write(vec![Write::put("key", "value")]));
     lan.run(10_000);
@@ -414,4 +417,19 @@ fn shard_set_starts_although_a_member_map_stays_missing() {
     lan.run(5 * config.election.lease.as_secs() * 1_000);
     assert!(is_missing_maps(&lan));
     assert!(!matches!(lan.state(2), None | Some(ShardsState::Starting | ShardsState::NoLeader)));
+}
+
+#[test]
+fn member_that_crashed_long_ago_does_not_become_an_owner_again() {
+    let mut lan = cluster(&set());
+    lan.nodes.remove(&4);
+    lan.run(60_000);
+    assert_eq!(lan.shares(), [(1, 4), (2, 4), (3, 4)]);
+
+    for id in 1..=3 {
+        lan.command(id, Command::OpenShards(set().weight(0)));
+    }
+    lan.run_workers(1_000);
+    let shards = lan.nodes[&1].shards(SET).expect("the set is open");
+    assert_eq!((0..12).find_map(|shard| shards.owner_of(shard)), None);
 }

@@ -6,11 +6,11 @@
 
 mod discovery;
 mod keys;
+mod reported;
 mod shutdown;
 mod simulated;
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -38,8 +38,6 @@ use crate::socket::new_port::{NewPort, start_reader};
 use crate::socket::trace::{Direction, Traced, Tracer};
 use crate::subscriptions::responses::Responses;
 
-/// The maximum number of distinct errors that [`Shared::report_once`] reports.
-const REPORTED_ERRORS_MAX: usize = 256;
 /// The minimum interval between attempts to find the cause of send errors.
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -81,7 +79,7 @@ pub struct Shared<W> {
     /// The thread that reads the key file, if there is one.
     key_watch: Mutex<Option<KeyWatch>>,
     /// The errors that [`Self::report_once`] has already reported.
-    reported_errors: Mutex<BTreeSet<String>>,
+    reported_errors: Mutex<reported::ReportedErrors>,
     /// The peer addresses most recently passed to the node.
     current_peers: Mutex<Option<Vec<SocketAddr>>>,
     /// The earliest time at which the cause of a send error is investigated again.
@@ -466,13 +464,10 @@ impl<W: WakeUp> Shared<W> {
         self.change(|driver, _| driver.report_trouble(trouble));
     }
 
-    /// Reports an error unless it was reported before. Stops after `REPORTED_ERRORS_MAX` distinct errors,
-    /// because each peer can add another one to remember.
+    /// Reports an error unless it was reported before, or too many others have occurred recently.
     pub(crate) fn report_once(&self, trouble: Trouble) {
-        let mut reported_errors = lock(&self.reported_errors);
-        let is_new =
-            reported_errors.len() < REPORTED_ERRORS_MAX && reported_errors.insert(trouble.to_string());
-        drop(reported_errors);
+        let now = self.lock().node().now();
+        let is_new = lock(&self.reported_errors).record(trouble.to_string(), now);
         if is_new {
             self.report_trouble(trouble);
         }

@@ -71,7 +71,7 @@ pub(super) fn start(context: &Arc<Context>) {
 }
 
 /// Returns the agent that sends bulk messages to fill the broadcast caches. Its messages are exempt from the
-/// exactly-once check, because a full cache evicts from the sender that uses the most space.
+/// exactly-once check, because a full cache protects only the last messages of each sender.
 fn flooder(context: &Context) -> AgentId {
     AgentId(context.agents - 1)
 }

@@ -254,3 +254,20 @@ fn query_is_retried_in_time_after_a_long_delay_has_ended() {
     respond(&mut lan, 1_100);
     assert_eq!(responses(&lan, 1).len(), 1);
 }
+
+#[test]
+fn queries_of_departed_members_do_not_displace_new_ones() {
+    let mut lan = lan(1);
+    let requesters = QUESTIONS_MAX / QUERIES_MAX + 1;
+    for id in (2..).take(requesters) {
+        lan.start(boot(id, 1 + lan.now.as_nanos()), &Config::lan("test"));
+        lan.run(2_000);
+        for _ in 0..QUERIES_MAX {
+            lan.command(id, command(&[1], Query::new("load", "").within(Duration::from_secs(3_600))));
+        }
+
+        lan.run(100);
+        lan.command(id, Command::Leave { within: Duration::from_secs(1) });
+    }
+    assert_eq!(deliveries(&lan).len(), requesters * QUERIES_MAX);
+}
