@@ -1,10 +1,13 @@
-//! The repair of a member whose oldest missing messages have left all caches.
+//! The repair of a member whose oldest missing messages have left all caches, or that was forgotten.
 
+use core::time::Duration;
 use std::format;
+use std::vec::Vec;
 
-use super::lan;
+use super::{config, lan};
+use crate::api::command::Command;
 use crate::config::BroadcastConfig;
-use crate::lan::{Lan, addr};
+use crate::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 
 /// Runs while member 4 receives only short datagrams.
@@ -41,4 +44,37 @@ fn repair_turns_to_the_cached_messages_after_many_failed_requests() {
     // This ends before `lost_after`, at which the final poll would find the messages.
     lan.run(6_000);
     assert!(lan.delivered(4).contains(&payload(500)));
+}
+
+// Rule C18.
+#[test]
+fn forgotten_member_returns_from_a_partition_without_a_repeated_broadcast() {
+    let mut config = config(BroadcastConfig::relay());
+    config.membership.members_max = 4;
+    config.membership.tombstones_max = 1;
+    config.membership.forget_after = Duration::from_secs(600);
+    let mut lan = Lan::with(3, &config);
+    lan.run(2_000);
+    lan.send_text(3, "before");
+    lan.run(1_000);
+
+    lan.side.insert(3, 1);
+    lan.send_text(3, "during");
+    for id in 10..60 {
+        lan.start(boot(id, lan.now.as_nanos()), &config);
+        lan.run(1_000);
+        lan.nodes.remove(&id);
+        lan.run(15_000);
+        if lan.member_state(1, 3).is_none() {
+            break;
+        }
+    }
+    assert_eq!(lan.member_state(1, 3), None);
+
+    lan.side.clear();
+    lan.command(3, Command::Join { seeds: Vec::from([addr(1)]) });
+    lan.run(40_000);
+    for id in 1..=3 {
+        assert_eq!(lan.delivered(id), ["before", "during"], "member {id}");
+    }
 }
