@@ -11,7 +11,7 @@ use crate::wire::{self, COMPARE_RANGE_BYTES, Compare, KeyRange, RECONCILE_BYTES,
 /// Marks a comparison whose fingerprints only select a response. No configuration grants this credit.
 pub(super) const CREDIT_DESCRIBE: u32 = u32::MAX;
 /// No description fits into this credit, so the receiver responds only with its summary.
-const CREDIT_SUMMARY: u32 = 2;
+pub(super) const CREDIT_SUMMARY: u32 = 2;
 
 /// Real fingerprints are even, so this one makes the receiver describe a range.
 pub(super) const DESCRIBE: u64 = 1;

@@ -119,3 +119,51 @@ fn member_of_an_older_release_does_not_prevent_the_handover_to_another() {
     lan.run(2_000);
     assert_eq!(lan.nodes[&1].kv().get("a"), Some(&b"last"[..]));
 }
+
+// Rule D18.
+#[test]
+fn initial_sync_completes_while_local_writes_are_ahead_of_the_partner() {
+    let mut lan = Lan::with(1, &config());
+    lan.run(15_000);
+    lan.kv(1, [Write::put("old", "a")]);
+    lan.run(5_000);
+
+    lan.delay = Duration::from_millis(5);
+    lan.dropped_from.push((2, Kind::Publish));
+    lan.start(boot(2, 1), &config());
+    for round in 0..200_u8 {
+        lan.run(5);
+        if lan.nodes[&2].phase() == Phase::Running {
+            lan.kv(2, [Write::put("busy", [round])]);
+        }
+    }
+    assert!(lan.nodes[&2].kv().is_complete() && lan.all_have("old", Some("a")));
+}
+
+// Rule D18.
+#[test]
+fn delayed_summary_does_not_confirm_a_handover_to_a_member_that_is_leaving() {
+    let mut lan = busy_lan(2);
+    lan.dropped_from.push((2, Kind::Publish));
+    lan.kv(2, [Write::put("new", "last")]);
+    lan.command(2, Command::Leave { within: Duration::from_secs(3) });
+
+    let mut delayed = alloc::collections::BTreeMap::new();
+    for _ in 0..150 {
+        lan.write_until(4, |_| false);
+        delayed.extend(lan.in_flight.clone());
+    }
+    delayed.retain(|_, (from, ..)| *from == crate::lan::addr(1));
+
+    lan.command(1, Command::Leave { within: Duration::from_secs(3) });
+    lan.dropped_from.clear();
+    for _ in 0..8 {
+        lan.run(150);
+        for (from, _, bytes) in delayed.values() {
+            lan.event(2, Event::Datagram { from: *from, bytes });
+        }
+    }
+
+    lan.run(3_000);
+    assert!(lan.notices.iter().any(|notice| matches!(notice, (2, Notice::KvNotHandedOver { .. }))));
+}
