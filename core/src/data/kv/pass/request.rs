@@ -70,8 +70,11 @@ impl Request {
     }
 
     /// Whether the next range may ask for entries. Each message can cause a full response, so only one does.
+    /// A round with keys does not, because it ends when the keys arrive, and the next would repeat the request.
     pub(super) fn may_fetch_range(&self) -> bool {
-        self.scope == Scope::Entries && self.ranges.len() < self.room / COMPARE_RANGE_BYTES
+        self.scope == Scope::Entries
+            && self.ids().next().is_none()
+            && self.ranges.len() < self.room / COMPARE_RANGE_BYTES
     }
 
     pub(super) fn add_range(&mut self, range: KeyRange, parts: [u64; SUB_RANGES]) {
