@@ -132,7 +132,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB4", "CM7"],
         patches: &[(
             "core/src/data/broadcast.rs",
-            "let peer = || peers.receiver(from.id).map(|_| from);",
+            "let peer = || peers.receiver(from.id).filter(|_| peers.has_data(from.id)).map(|_| from);",
             "let peer = || None;",
         )],
         by: By::Sweep,
@@ -260,7 +260,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["B17"],
         patches: &[(
             "core/src/data/broadcast/relay/delegates.rs",
-            "peers.intermediary_for(silent).or_else(any)",
+            "peers.intermediary_for(silent).filter(|id| peers.has_data(*id)).or_else(any)",
             "_ = any;\n    peers.intermediary_for(silent)",
         )],
         by: By::Scenario("broadcast::relays::kv_write_is_forwarded_around_undetected_broken_link"),
