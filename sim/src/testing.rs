@@ -234,6 +234,17 @@ impl<A: App> Test<A> {
         self
     }
 
+    /// Ages the cluster before the faults begin, to find state that departed members leave behind.
+    ///
+    /// More than 100 short-lived members join under new names, mostly at reused addresses. Each gets a request,
+    /// and then a shutdown signal or a crash, and never returns. Once, the cluster grows to 30 members. The
+    /// test lowers `membership.members_max` and `membership.tombstones_max`, so that the nodes forget members.
+    #[doc(alias = "churn")]
+    pub const fn aged(mut self) -> Self {
+        self.options.is_aged = true;
+        self
+    }
+
     /// Limits the link of each initial member to `kbit` kbit/s, with a queue of 64 KiB, until the faults
     /// heal. See [`Sim::set_link_rate`](crate::Sim::set_link_rate).
     pub const fn link_rate(mut self, kbit: u32) -> Self {

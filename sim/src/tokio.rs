@@ -187,6 +187,16 @@ impl<S: 'static> Test<S> {
         self
     }
 
+    /// Ages the cluster before the faults begin, to find state that departed members leave behind.
+    ///
+    /// More than 100 further hosts run the service for a few seconds. Each then gets a shutdown signal or
+    /// crashes, and never returns. Once, the cluster grows to 30 members. The service keeps its own settings.
+    #[doc(alias = "churn")]
+    pub const fn aged(mut self) -> Self {
+        self.inner.options.is_aged = true;
+        self
+    }
+
     /// Disables one kind of fault.
     pub fn without(mut self, fault: Kind) -> Self {
         self.inner.options.faults.retain(|kind| *kind != fault);

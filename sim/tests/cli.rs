@@ -63,7 +63,7 @@ fn usage_error_includes_its_cause() {
     assert_usage_error(&["run", "nodes=8&9s=crash:n8", "--nodes", "7"], "there is no n8, only n1 to n7");
     assert_usage_error(
         &["sweep", "--plans", "deep"],
-        "use mixed, small, restarts, procedures, layers, basic, wide, elections",
+        "use mixed, small, restarts, procedures, age, layers, basic, wide, elections",
     );
     assert_usage_error(&["bench", "--nodes", "0"], "0 is not in 1..");
     assert_usage_error(&["replay"], "SEED");

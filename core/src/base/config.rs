@@ -286,8 +286,8 @@ pub struct MembershipConfig {
     /// The interval at which this node contacts Down members and seeds to heal partitions. At most half of
     /// `forget_after`.
     ///
-    /// In each interval, with 10% jitter, the node contacts one Down member and one seed that is not a live
-    /// member's address. The node never stops trying, so a partition of any length heals (rule B8).
+    /// In each interval, with 10% jitter, the node contacts up to four Down members, and one seed that is not
+    /// a live member's address. It never stops trying, so a partition of any length heals (rule B8).
     ///
     /// Default 10 s in `lan`, 3 s in `local`, 30 s in `wan` (not benchmarked), 30 s in `memberlist_lan` and
     /// 60 s in `memberlist_wan` (memberlist's push-pull intervals). Lower it to merge sooner after a
@@ -321,28 +321,26 @@ pub struct MembershipConfig {
     /// For the first half of this time the member is shown and its state is gossiped. For the second half,
     /// its tombstone only rejects outdated updates (rule B3).
     ///
-    /// Default 24 h (not benchmarked). Set it above the longest partition that must heal without seeds. Lower
-    /// it if members often come and go under new ids. If it is too low, a member can return after it was
-    /// forgotten, or a delayed datagram can make a dead member appear alive until its failure is detected
-    /// again. If it is too high, departed members fill `members_max` and new members are ignored.
+    /// Default 24 h (not benchmarked). Set it above the longest partition that must heal without seeds. If it
+    /// is too low, a member can return after it was forgotten. Under heavy churn, `tombstones_max` shortens it.
     pub forget_after: Duration,
-    /// **Shared.** The capacity of the member table, including Down and Left members. 1 to 1,048,576.
+    /// **Shared.** The maximum number of live members. 1 to 1,048,576.
     ///
-    /// When the table is full, a new member replaces a member that has been Down or Left for more than half
-    /// of `forget_after`. If there is no such member, the new member is ignored and counted in
-    /// [`Stats::ignored_table_full`](crate::Stats).
+    /// Departed members do not count. A further member is refused, and reports
+    /// [`Notice::ClusterFull`](crate::Notice::ClusterFull). The drivers warn at 80% of the limit.
     ///
     /// Default 20,000 (not benchmarked; simulated up to 10,000). The limit bounds the memory that a flood of
-    /// forged members can use. Set it above the cluster size plus the number of ids that depart within half
-    /// of `forget_after`. Beyond the limit, members disagree about who is in the cluster.
+    /// forged members can use. Beyond it, members disagree about who is in the cluster.
     pub members_max: u32,
-    /// The maximum number of Down and Left entries for ids that this node has never seen alive. 1 to
-    /// 1,048,576. Further entries are ignored and counted in [`Stats::ignored_table_full`](crate::Stats)
-    /// (rule B11).
+    /// The number of Down and Left members for which the table always has room. 1 to 1,048,576.
     ///
-    /// Default 8,192 (not benchmarked). It bounds the memory that a flood of forged entries can use. If it is
-    /// too low, a new member cannot store all departed members, and keeps reconciling with its peers until
-    /// the departed members are forgotten.
+    /// They also use the part of `members_max` that live members leave free. The view shows only the latest
+    /// `tombstones_max` of them, or the smaller of `members_max` and 1,024 if that is more. The lowest value in
+    /// a cluster limits the views of all members (rule B11).
+    ///
+    /// Default 8,192 (not benchmarked). Each joiner receives about 130 bytes for each departed member in the
+    /// view, so lower it if members often come and go under new names. If it is too low, an isolated member
+    /// misses the last broadcasts of members that depart meanwhile.
     pub tombstones_max: u32,
     /// The number of acknowledgements that complete a graceful leave. If there are fewer members, all must
     /// acknowledge. At least 1.
@@ -482,7 +480,7 @@ impl Config {
     ///   bytes. A member that falls further behind emits [`Notice::Lost`](crate::Notice::Lost).
     /// - **The quota** is 2 KiB for the KV store and for each member map. It does not cover KV tombstones or
     ///   the log of the last 4,096 changes, so frequent writes need additional memory.
-    /// - **The member table** holds 128 members, including departed ones.
+    /// - **The member table** holds 128 live members, and 192 together with departed ones.
     ///
     /// Members with other presets can share the cluster, but must copy three shared settings from this one:
     /// `broadcast.payload_bytes_max`, `store.quota_bytes` and `membership.members_max`. Otherwise members

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::boot::Phase;
 use crate::base::id::{MemberState, NodeId, Slot};
+use crate::base::limits::OBITUARIES_MAX;
 use crate::base::time::Time;
 use crate::config::{Config, ElectionMode};
 use crate::node::Node;
@@ -239,14 +240,15 @@ impl Node {
     /// A forced removal looks like a leave, but can also happen on an isolated node. A failed member is
     /// therefore omitted only if a datagram has arrived since it went Down.
     fn expected_senders(&self) -> impl Iterator<Item = NodeId> {
-        let left = self.members().filter(|member| member.state == MemberState::Left);
-        let since_leave = left.filter_map(|member| self.gone_for(member.id)).min().unwrap_or(Duration::MAX);
+        let members = &self.subsystems.membership.members;
+        let since_leave =
+            members.departures(MemberState::Left, self.now()).next().map_or(Duration::MAX, |(_, age)| age);
         let silence = self.now().since(self.subsystems.membership.peers().last_received());
-        let failed_earlier = move |id| self.gone_for(id).is_some_and(|age| age > since_leave.max(silence));
 
-        let others =
-            self.members().filter(|member| member.id != self.id() && member.state != MemberState::Left);
-        others.map(|member| member.id).filter(move |id| !failed_earlier(*id))
+        // Only a member with a failure report has a time of its last datagram.
+        let failures = members.departures(MemberState::Down, self.now()).take(OBITUARIES_MAX);
+        let failed = failures.take_while(move |(_, age)| *age <= since_leave.max(silence)).map(|(id, _)| id);
+        members.undeparted_members().map(|member| member.id).filter(|id| *id != self.id()).chain(failed)
     }
 
     /// Checks that a voter could take part in an election now.

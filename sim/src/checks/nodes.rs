@@ -22,6 +22,10 @@ pub trait Nodes {
     fn now(&self) -> Time;
     /// Returns the number of processes that were ever started.
     fn len(&self) -> usize;
+    /// Returns the number of processes that have ended permanently, through [`Op::Depart`](crate::Op::Depart).
+    fn departed_count(&self) -> usize {
+        0
+    }
     /// Returns whether no process was ever started.
     fn is_empty(&self) -> bool {
         self.len() == 0
@@ -171,6 +175,10 @@ pub struct Traffic {
 impl<P: Process> Nodes for Cluster<P> {
     fn now(&self) -> Time {
         self.now()
+    }
+
+    fn departed_count(&self) -> usize {
+        self.departed.len()
     }
 
     fn len(&self) -> usize {

@@ -1,4 +1,4 @@
-//! Generates the faults and client requests of an application test. No process stays down at the end.
+//! Generates the faults and client requests of an application test. No initial member stays down at the end.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
@@ -6,7 +6,9 @@ use core::time::Duration;
 use bruit_core::Config;
 
 use super::basic::{PlanBuilder, WARM_UP, likelihood};
-use super::{Act, Kind, Plan, Preset, mixed};
+use super::churn::{Churn, SETTLE_TIME, WAVE_SIZE};
+use super::deployment::SHUTDOWN_GRACE_PERIOD;
+use super::{Act, Field, Kind, Plan, Preset, Setting, mixed};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
 use crate::network::NetworkConfig;
@@ -129,6 +131,39 @@ pub(crate) fn stress(plan: &mut Plan, config: &Config, may_pause: bool) {
         plan.safety = plan.safety.max(at + lasts + lease);
     }
     plan.acts.sort_by_key(|act| act.at);
+}
+
+/// The number of short-lived members before the wave of an aged plan, and again after it.
+const CHURN_NAMES: u32 = 50;
+
+/// Inserts churn before the faults of an `App`'s plan, and lowers the limits so that the churn passes them.
+pub(crate) fn age(plan: &mut Plan, has_requests: bool) {
+    let members_max = plan.nodes + WAVE_SIZE + CHURN_NAMES / 5;
+    plan.settings.push(Setting { field: Field::MembersMax, value: members_max.into() });
+    plan.settings.push(Setting { field: Field::TombstonesMax, value: 8 });
+
+    // These requests are numbered above those of the initial members.
+    let work = move |node: Index, _: &mut Random| {
+        Vec::from_iter(has_requests.then_some(Op::Request { node, number: 100 + u64::from(node.0) }))
+    };
+    add_churn(Churn::new(plan.seed, plan.nodes, Box::new(work)), plan);
+}
+
+/// Inserts churn before the faults of a service's plan. No address is reused, because a host's name determines it.
+#[cfg(feature = "tokio")]
+pub(crate) fn age_service(plan: &mut Plan) {
+    let mut churn = Churn::new(plan.seed, plan.nodes, Box::new(|_, _| Vec::new()));
+    churn.reuse_ppm = 0;
+    churn.leave_time = SHUTDOWN_GRACE_PERIOD;
+    add_churn(churn, plan);
+}
+
+fn add_churn(mut churn: Churn, plan: &mut Plan) {
+    churn.turn_over(CHURN_NAMES);
+    churn.wave();
+    churn.turn_over(CHURN_NAMES);
+    churn.now += SETTLE_TIME.max(SHUTDOWN_GRACE_PERIOD);
+    churn.prepend_to(plan);
 }
 
 /// Adds 1 to 40 client requests. Each request's number selects its own random stream.

@@ -9,7 +9,7 @@ use crate::kernel::{LeaderFault, Memory, Op};
 use crate::process::WallClock;
 
 /// The time from a shutdown signal until the process is killed. It is the default of Kubernetes.
-const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(30);
+pub(super) const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 impl PlanBuilder {
     /// Generates the operations of one kind for an application test.

@@ -5,7 +5,7 @@ use core::str::FromStr;
 
 use super::basic::Size;
 use super::mixed::Focus;
-use super::{Plan, Plans, layers, mixed};
+use super::{Plan, Plans, age, layers, mixed};
 
 /// Generates the fault plan of a seed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,6 +28,9 @@ pub enum Generator {
     /// Plans without load, in which persistent voters crash at a write of their first start, a roster change
     /// or a force. They also change the lease, add voters that cannot vote, and start with wrong clocks.
     Procedures,
+    /// Plans in which members come and go under new names, until small limits have been passed several times.
+    /// The faults of a basic plan follow.
+    Age,
 }
 
 impl Generator {
@@ -39,6 +42,7 @@ impl Generator {
             Self::Small => mixed::plan(seed, Size::Small, Focus::Nothing),
             Self::Restarts => mixed::plan(seed, Size::Small, Focus::Restarts),
             Self::Procedures => mixed::procedures::plan(seed),
+            Self::Age => age::plan(seed),
             Self::Layers if seed % 2 == 1 => layers::membership_only(Plan::draw(seed)),
             Self::Layers => [Self::Small, Self::Mixed, Self::Only(Plans::Store)]
                 .into_iter()
@@ -64,10 +68,11 @@ impl FromStr for Generator {
             "small" => Ok(Self::Small),
             "restarts" => Ok(Self::Restarts),
             "procedures" => Ok(Self::Procedures),
+            "age" => Ok(Self::Age),
             "layers" => Ok(Self::Layers),
             _ => text.parse().map(Self::Only).map_err(|_| {
                 format!(
-                    "unknown plans `{text}`; use mixed, small, restarts, procedures, layers, basic, wide, \
+                    "unknown plans `{text}`; use mixed, small, restarts, procedures, age, layers, basic, wide, \
                      elections, generations, topology, store or locks"
                 )
             }),
@@ -82,6 +87,7 @@ impl fmt::Display for Generator {
             Self::Small => f.write_str("small"),
             Self::Restarts => f.write_str("restarts"),
             Self::Procedures => f.write_str("procedures"),
+            Self::Age => f.write_str("age"),
             Self::Layers => f.write_str("layers"),
             Self::Only(plans) => plans.fmt(f),
         }

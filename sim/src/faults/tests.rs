@@ -10,8 +10,15 @@ fn generated_plans_are_valid() {
     let topology = (0..200).map(|seed| Plans::Roads.draw(seed));
     let wide = (0..600).map(|seed| Plans::Wide.draw(seed));
     let mixed = (0..400).flat_map(|seed| {
-        [Generator::Mixed, Generator::Small, Generator::Restarts, Generator::Layers, Generator::Procedures]
-            .map(|generator| generator.plan(seed))
+        [
+            Generator::Mixed,
+            Generator::Small,
+            Generator::Restarts,
+            Generator::Layers,
+            Generator::Procedures,
+            Generator::Age,
+        ]
+        .map(|generator| generator.plan(seed))
     });
 
     for plan in (0..200).map(Plan::draw).chain(wide).chain(generations).chain(topology).chain(mixed) {

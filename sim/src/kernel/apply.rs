@@ -45,6 +45,8 @@ impl<P: Process> Sim<P> {
             Op::Clone { node, clock } => self.clone_with_clock(node, clock).map(drop),
             Op::TakeOver { node, former } => self.take_over_if_crashed(node, former),
             Op::Replace { former } => self.replace(former).map(drop),
+            Op::Arrive { through, former } => self.spawn_through(&through, former),
+            Op::Depart { node, within } => self.depart(node, within),
             Op::Save { node } => self.save(node),
             Op::Copy { node } => self.copy(node).map(drop),
             Op::WallClock { node, clock } => self.set_wall_clock(node, clock),

@@ -34,12 +34,25 @@ pub enum Assertion {
     Leads(Index),
     /// Exactly this many members consider themselves the leader.
     Leaders(usize),
+    /// Every running member considers as many members alive as are running.
+    AllKnowAll,
+    /// A member has delivered at least this many broadcasts since its start.
+    Delivered {
+        /// The member.
+        node: Index,
+        /// The number of broadcasts.
+        count: u64,
+    },
 }
 
 impl Assertion {
     /// Returns the member that the assertion names, if any.
     pub(crate) fn subject(&self) -> Option<Index> {
-        if let Self::Holds { node, .. } | Self::Leads(node) = self { Some(*node) } else { None }
+        if let Self::Holds { node, .. } | Self::Leads(node) | Self::Delivered { node, .. } = self {
+            Some(*node)
+        } else {
+            None
+        }
     }
 
     pub(super) fn is_true<P: Process>(&self, cluster: &Cluster<P>) -> bool {
@@ -65,6 +78,10 @@ impl Assertion {
             Self::Unlocked(name) => !cluster.running().any(|index| holds(index, name)),
             Self::Leads(node) => cluster.leads(*node),
             Self::Leaders(count) => cluster.leaders().count() == *count,
+            Self::AllKnowAll => cluster.all_know_all(),
+            Self::Delivered { node, count } => {
+                cluster.node(*node).is_some_and(|node| node.stats().broadcasts_delivered >= *count)
+            }
         }
     }
 }
@@ -79,6 +96,8 @@ impl fmt::Display for Assertion {
             Self::Unlocked(name) => write!(f, "no member holds lock {name}"),
             Self::Leads(node) => write!(f, "{node} is the leader"),
             Self::Leaders(count) => write!(f, "the number of leaders is {count}"),
+            Self::AllKnowAll => f.write_str("all running members know each other"),
+            Self::Delivered { node, count } => write!(f, "{node} has delivered {count} broadcasts"),
         }
     }
 }

@@ -1,11 +1,13 @@
 //! Operations that give an id or an address to another process: duplicates, snapshots and address reuse.
 
 use core::net::SocketAddr;
+use core::time::Duration;
 
 use bruit_core::Command;
 
 use super::check::Violation;
 use super::happening::{Happening, Memory};
+use super::op::Op;
 use super::sim::Sim;
 use crate::base::Index;
 use crate::process::engine::Write;
@@ -91,7 +93,32 @@ impl<P: Process> Sim<P> {
     /// Returns the violation if a check fails.
     pub fn replace(&mut self, former: Index) -> Result<Index, Violation> {
         let zone = self.cluster.zone(former).to_owned();
-        let index = self.add_host(Spawn::new().zone(zone).join(Join::First(3)));
+        self.spawn_in_place_of(former, Spawn::new().zone(zone).join(Join::First(3)))
+    }
+
+    /// Applies [`Op::Arrive`].
+    pub(super) fn spawn_through(&mut self, through: &[Index], former: Option<Index>) -> Result<(), Violation> {
+        let seeds = through.iter().map(|seed| self.cluster.addr(*seed)).collect();
+        let spawn = Spawn::new().join(if through.is_empty() { Join::First(3) } else { Join::Seeds(seeds) });
+        match former {
+            Some(former) => self.spawn_in_place_of(former, spawn).map(drop),
+            None => self.spawn(spawn).map(drop),
+        }
+    }
+
+    /// Applies [`Op::Depart`].
+    pub(super) fn depart(&mut self, node: Index, within: Duration) -> Result<(), Violation> {
+        self.cluster.departed.insert(node);
+        if within.is_zero() {
+            return self.crash(node);
+        }
+
+        self.schedule(self.cluster.now + within + Op::PERIOD_MIN, Op::Crash { node });
+        self.command(node, Command::Leave { within })
+    }
+
+    fn spawn_in_place_of(&mut self, former: Index, spawn: Spawn) -> Result<Index, Violation> {
+        let index = self.add_host(spawn);
         if self.cluster.status(former) == Status::Crashed {
             self.swap_address(index, former);
             self.applied.replacements += 1;

@@ -253,7 +253,7 @@ impl<P: Process> Sim<P> {
     /// Returns the violation if a check fails.
     pub fn restart(&mut self, index: Index, memory: Memory) -> Result<(), Violation> {
         let host = &mut self.cluster.entries[index.get()].host;
-        if host.status != Status::Crashed {
+        if host.status != Status::Crashed || self.cluster.departed.contains(&index) {
             return Ok(());
         }
 

@@ -740,6 +740,23 @@ pub enum Op {
         #[serde(with = "crate::base::span")]
         lease: Duration,
     },
+    /// Starts a process with a new name, as a scheduler does.
+    Arrive {
+        /// The processes whose current addresses are its seeds. The default is the first three of the run.
+        #[serde(default, with = "crate::base::names::group", skip_serializing_if = "Vec::is_empty")]
+        through: Vec<Index>,
+        /// A crashed process whose address it takes.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        former: Option<Index>,
+    },
+    /// Ends a process permanently. Nothing restarts it, and the bounds of the checks stop counting it.
+    Depart {
+        /// The process.
+        node: Index,
+        /// The time that the member has to leave. Without any, it crashes.
+        #[serde(default, with = "crate::base::span")]
+        within: Duration,
+    },
 }
 
 const fn first_network() -> u8 {

@@ -24,6 +24,13 @@ impl<P: Process> Sim<P> {
     /// Applies an operation in a test of a user's application. The application controls its own node, so
     /// [`Op::Leave`] sends it a shutdown signal with a grace period instead of a leave command.
     pub(crate) fn apply_managed(&mut self, op: Op) -> Result<(), Violation> {
+        if let Op::Depart { node, within } = op
+            && !within.is_zero()
+            && self.cluster.status(node) == Status::Running
+        {
+            self.cluster.departed.insert(node);
+            return self.signal(node, within);
+        }
         let Op::Leave { node, within } = op else { return self.apply(op) };
 
         // Postpone the signal until this process is running and the previous process has restarted, as a
@@ -32,7 +39,10 @@ impl<P: Process> Sim<P> {
             self.schedule(self.cluster.now + SIGNAL_RETRY_INTERVAL, op);
             return Ok(());
         }
+        self.signal(node, within)
+    }
 
+    fn signal(&mut self, node: Index, within: Duration) -> Result<(), Violation> {
         let deadline = self.cluster.now + within;
         self.cluster.entries[node.get()].host.shutdown = Some(Shutdown::Requested { deadline });
         self.schedule_for(node, deadline, Due::Exit(node));
@@ -68,7 +78,8 @@ impl<P: Process> Sim<P> {
         self.applier = |sim, op| if matches!(op, Op::Leave { .. }) { Ok(()) } else { sim.apply(op) };
 
         let all_run = |cluster: &Cluster<P>| {
-            cluster.running().count() == cluster.len() && !cluster.is_shutdown_in_progress()
+            cluster.running().count() == cluster.len() - cluster.departed.len()
+                && !cluster.is_shutdown_in_progress()
         };
         self.run_until(RESTARTS_TIMEOUT, all_run).map(drop)
     }
@@ -76,6 +87,9 @@ impl<P: Process> Sim<P> {
 
 impl<P> Cluster<P> {
     fn is_shutdown_in_progress(&self) -> bool {
-        self.entries.iter().any(|entry| entry.host.shutdown.is_some())
+        let mut entries = self.entries.iter().enumerate();
+        entries.any(|(index, entry)| {
+            entry.host.shutdown.is_some() && !self.departed.contains(&Index::new(index))
+        })
     }
 }

@@ -30,6 +30,8 @@ pub(crate) struct Options<P> {
     pub(crate) nodes: RangeInclusive<u32>,
     pub(crate) seeds: Range<u64>,
     pub(crate) faults: Vec<Kind>,
+    /// Whether churn precedes the faults.
+    pub(crate) is_aged: bool,
     /// The time before the first fault. If `None`, it is derived from the configuration of the nodes.
     pub(crate) warm_up: Option<Duration>,
     pub(crate) within: Duration,
@@ -59,6 +61,7 @@ impl<P: Process + 'static> Options<P> {
             nodes: 3..=5,
             seeds: 0..100,
             faults,
+            is_aged: false,
             warm_up,
             within: Duration::from_secs(60),
             shrink_limit: Duration::from_secs(30),

@@ -21,6 +21,9 @@ impl<A: App> Target<Hosted<A>> for Test<A> {
         if self.is_stressed {
             app::stress(&mut plan, &self.config, self.options.faults.contains(&Kind::Pauses));
         }
+        if self.options.is_aged {
+            app::age(&mut plan, self.workload.is_some());
+        }
 
         for node in (0..plan.nodes).map(Index) {
             if self.link_kbit > 0 {

@@ -82,6 +82,9 @@ impl Target<Service> for ServiceTest {
     fn plan(&self, seed: u64) -> Plan {
         let mut plan = app::generate(seed, &self.options.nodes, &self.options.faults, false);
         app::adapt_to_locks(&mut plan);
+        if self.options.is_aged {
+            app::age_service(&mut plan);
+        }
         if let Some(delay) = self.settings.link_delay {
             plan.network.link.delay = Delay::Constant(delay);
         }

@@ -182,7 +182,8 @@ pub enum MemberChange {
     Down,
     /// The member has left, or was removed.
     Left,
-    /// The Down or Left member was dropped from the view, after half of `membership.forget_after`.
+    /// The Down or Left member was dropped from the view, after half of `membership.forget_after`, or earlier
+    /// beyond `membership.tombstones_max`.
     Forgotten,
 }
 
@@ -695,6 +696,15 @@ pub enum Notice<'a> {
         /// The response, or the reason why there is none.
         result: Result<AdminResponse, AdminError>,
     },
+    /// A member refuses this node's join, because `membership.members_max` members are live.
+    ///
+    /// The node keeps trying, and joins after the next departure. The notice repeats every five minutes.
+    ClusterFull {
+        /// The address through which this node tries to join.
+        addr: SocketAddr,
+        /// That member's limit.
+        members_max: u32,
+    },
 }
 
 impl Notice<'_> {
@@ -705,6 +715,7 @@ impl Notice<'_> {
             Self::Member { change, member } => Notice::Member { change, member: member.into_owned() },
             Self::SeedSilent { addr, tries } => Notice::SeedSilent { addr, tries },
             Self::SeedOfOtherCluster { addr } => Notice::SeedOfOtherCluster { addr },
+            Self::ClusterFull { addr, members_max } => Notice::ClusterFull { addr, members_max },
             Self::Joined { via } => Notice::Joined { via },
             Self::Reincarnated { incarnation } => Notice::Reincarnated { incarnation },
             Self::AddressLearnt { addr } => Notice::AddressLearnt { addr },

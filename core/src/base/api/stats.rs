@@ -63,8 +63,7 @@ stats! {
     ignored_stale,
     /// Messages ignored because this release does not know their kind or table.
     ignored_unknown,
-    /// New members, or Down and Left reports for unknown ids, ignored because the member table is full
-    /// (`membership.members_max`, `membership.tombstones_max`).
+    /// New or returning members ignored because `membership.members_max` members are live.
     ignored_table_full,
     /// Indirect probe requests ignored because too many are in flight.
     ignored_relays_full,
@@ -140,6 +139,8 @@ stats! {
     reconciled_sent,
     /// Members added or updated by reconciliations.
     reconciled_changes,
+    /// Down and Left members forgotten early to make room (`membership.tombstones_max`).
+    tombstones_evicted,
 }
 
 impl Stats {

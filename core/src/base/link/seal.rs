@@ -279,6 +279,9 @@ impl Seal {
         let receiver = find_receiver(to);
         if let Some(accepted) = receiver.accepted_keys {
             let is_shared = key_selection::first_shared(local, &accepted).is_some();
+            if !is_shared && receiver.is_live {
+                self.notice_limiter.make_room_for_mismatch(|id| find_receiver(id).is_live);
+            }
             if self.notice_limiter.should_report_mismatch(to, accepted, is_shared) {
                 notify(Notice::NoSharedKey { id: to, keys: accepted });
             }

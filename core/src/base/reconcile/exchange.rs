@@ -243,7 +243,7 @@ impl Exchange {
         self.serve(table, from, wanted.into_iter(), want.credit, cx);
     }
 
-    fn serve(
+    pub(super) fn serve(
         &mut self,
         table: &impl Table,
         to: Peer,

@@ -1,6 +1,7 @@
 //! Decides when to start an exchange for one table, and repeats exchanges that find differences (rule B9).
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -210,6 +211,18 @@ impl Sync {
         }
 
         self.exchange.on_message(tree, table, from, message, cx)
+    }
+
+    /// Sends items without a comparison, within the credit that the peer has granted.
+    pub(crate) fn serve(
+        &mut self,
+        table: &impl Table,
+        to: Peer,
+        ids: Vec<NodeId>,
+        credit: u32,
+        cx: &mut Ctx<'_>,
+    ) {
+        self.exchange.serve(table, to, ids.into_iter(), credit, cx);
     }
 
     /// Records that an exchange, started by either node, found a difference. Another exchange follows after

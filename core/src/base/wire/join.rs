@@ -90,6 +90,15 @@ pub struct JoinAnswer {
     pub members: u32,
 }
 
+/// Refuses a join, because the sender's table is full of live members (rule B11). The receiver notifies its
+/// application, and keeps trying. It ignores a refusal from an address to which it has not sent a cookie.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JoinRefusal {
+    /// The sender's `membership.members_max`.
+    pub members_max: u32,
+}
+
 impl Join<'_> {
     /// The reserved cookie value for a join that is sent to a multicast group. Only some receivers respond
     /// (rule B15).
@@ -182,5 +191,19 @@ impl Body<'_> for JoinAnswer {
 
     fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{name} ({} members)", self.members)
+    }
+}
+
+impl Body<'_> for JoinRefusal {
+    fn decode(mut body: Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self { members_max: body.u32()? })
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.put_u32(self.members_max);
+    }
+
+    fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{name} ({} members)", self.members_max)
     }
 }

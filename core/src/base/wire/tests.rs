@@ -149,6 +149,7 @@ fn check_membership(golden: &mut GoldenChecker) {
     let held = NameState::Held(Holder { state: MemberState::Down, incarnation, boot: 6, seniority: 7, addr });
     golden.check(echo(held), "join-echo to [fd00::1]:9: down at 1.0+2", &format!("0a 4b00 0100000000000000 {ADDR} 02 0100000000000000 02000000 0600000000000000 0700000000000000 {ADDR}"));
     golden.check(JoinAnswer { seen: addr, shared: 1, members: 2 }, "join-answer (2 members)", &format!("0b 1f00 {ADDR} 0100000000000000 02000000"));
+    golden.check(JoinRefusal { members_max: 8 }, "join-refusal (8 members)", "0f 0400 08000000");
 
     let id = NodeId(3);
     let nonce = 4;

@@ -154,7 +154,7 @@ impl<'a> View<'a> {
     pub fn holders(self) -> (usize, usize) {
         let peers = self.membership.peers();
         let version = self.version();
-        let live = self.membership.members.members().filter(|member| member.state.is_live());
+        let live = self.membership.members.undeparted_members().filter(|member| member.state.is_live());
         live.fold((0, 0), |(holders, live), Member { id, .. }| {
             let has_roster = id == self.quorum.rosters.local.me || peers.roster_ref(id).version >= version;
             (holders + usize::from(has_roster), live + 1)

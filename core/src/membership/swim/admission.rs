@@ -90,9 +90,10 @@ impl Members {
     pub(super) fn announce_new_members(&mut self, cx: &mut Ctx<'_>) {
         let is_new = |entry: &Entry<'_>| {
             let is_unannounced = matches!(entry.visibility(), Visibility::New | Visibility::Admitted);
-            entry.is_on_probation() || is_unannounced && entry.is_live()
+            entry.is_on_probation() || is_unannounced
         };
-        let new: Vec<_> = self.table.iter().filter(is_new).map(|entry| (entry.id(), entry.state())).collect();
+        let new: Vec<_> =
+            self.table.live_entries().filter(is_new).map(|entry| (entry.id(), entry.state())).collect();
         for (id, state) in new {
             self.announce(id, state, cx);
         }

@@ -28,7 +28,7 @@ impl Members {
 
     /// Returns the key ids of every other live member.
     pub(crate) fn live_key_ids(&self) -> impl Iterator<Item = Option<KeyIds>> {
-        let others = self.table.iter().filter(|entry| entry.is_live() && entry.id() != self.local.id);
+        let others = self.table.live_entries().filter(|entry| entry.id() != self.local.id);
         others.map(Entry::key_ids)
     }
 
@@ -63,6 +63,11 @@ impl Members {
         let Some(entry) = self.table.get(id) else { return Receiver::UNKNOWN };
         let is_responsive =
             entry.state() == MemberState::Alive && entry.reach().failed_probes == 0 && !entry.needs_record();
-        Receiver { boot: entry.process(), accepted_keys: entry.key_ids(), is_responsive }
+        Receiver {
+            boot: entry.process(),
+            accepted_keys: entry.key_ids(),
+            is_live: entry.is_live(),
+            is_responsive,
+        }
     }
 }

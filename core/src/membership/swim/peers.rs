@@ -162,7 +162,8 @@ impl<'a> Peers<'a> {
     /// Returns the other live, visible members that match `zone` and `tags`, each with whether it supports
     /// queries.
     pub(crate) fn query_targets(self, zone: &str, tags: &Tags<'_>) -> impl Iterator<Item = (NodeId, bool)> {
-        let entries = self.membership.members.table.iter().filter(move |entry| self.is_receiver(*entry));
+        let entries =
+            self.membership.members.table.live_entries().filter(move |entry| self.is_receiver(*entry));
         let chosen = entries
             .filter(move |entry| view(*entry).is_some_and(|member| matches_filter(&member, zone, tags)));
         chosen.map(|entry| (entry.id(), entry.supports(Capability::QUERY)))
@@ -200,7 +201,7 @@ impl<'a> Peers<'a> {
     /// Returns the advertised roster of every other live member, including hidden members.
     pub(crate) fn live_roster_refs(self) -> impl Iterator<Item = (NodeId, RosterRef)> + 'a {
         let Members { local, table, .. } = &self.membership.members;
-        let live = table.iter().filter(|entry| entry.is_live() && entry.id() != local.id);
+        let live = table.live_entries().filter(|entry| entry.id() != local.id);
         live.map(move |entry| (entry.id(), self.roster_ref(entry.id())))
     }
 
@@ -263,19 +264,24 @@ impl<'a> Peers<'a> {
 
     /// Returns the receivers, sorted by id. A receiver is a live, visible member other than this node.
     pub(crate) fn receivers(self) -> impl Iterator<Item = NodeId> + 'a {
-        self.membership.members.table.iter().filter(move |entry| self.is_receiver(*entry)).map(Entry::id)
+        self.membership
+            .members
+            .table
+            .live_entries()
+            .filter(move |entry| self.is_receiver(*entry))
+            .map(Entry::id)
     }
 
-    /// Returns the other live, visible members with their zones, in unspecified order.
+    /// Returns the other live, visible members with their zones.
     pub(crate) fn receivers_with_zones(self) -> impl Iterator<Item = (NodeId, &'a str)> + 'a {
         let receivers =
-            self.membership.members.table.unordered().filter(move |entry| self.is_receiver(*entry));
+            self.membership.members.table.live_entries().filter(move |entry| self.is_receiver(*entry));
         receivers.map(|entry| (entry.id(), entry.zone().unwrap_or("")))
     }
 
     /// Returns the address and election candidacy of every other live, visible member.
     pub(crate) fn candidates(self) -> impl Iterator<Item = (NodeId, SocketAddr, Candidacy)> + 'a {
-        self.membership.members.table.iter().filter_map(move |entry| self.candidacy(entry))
+        self.membership.members.table.live_entries().filter_map(move |entry| self.candidacy(entry))
     }
 
     /// Returns the address and election candidacy of `id`, if it is another live, visible member.

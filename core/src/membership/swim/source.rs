@@ -78,8 +78,8 @@ pub(super) struct Reply {
     /// The member whose verdict the response must include, because the sender has missed that member's
     /// tombstone (rule B3) or refutation (rule B1).
     pub(super) verdict: Option<NodeId>,
-    /// The member that the sender has just reported as Down or Left, in agreement with the local table. If
-    /// that member's record follows, the response need not tell the sender that the member is gone.
+    /// The member that the sender has just reported as Down or Left, unless the local table disagrees. If that
+    /// member's record follows, it needs no correction, and is no sign that the member is alive.
     pub(super) known_tombstone: Option<NodeId>,
 }
 

@@ -8,7 +8,6 @@ use super::table::{Entry, RenewResult, Update};
 use super::{IncomingDatagram, Members, Membership, Reply, Source, Timer};
 use crate::api::action::{Member, MemberChange, Notice};
 use crate::base::id::{Incarnation, MemberState, NodeId};
-use crate::base::time::nanos;
 use crate::config::{Config, Hearsay, SHARED_FIELDS};
 use crate::context::{Ctx, Signal};
 use crate::error::Misbehavior;
@@ -64,16 +63,12 @@ impl Members {
             && rules::is_newer(record, stored.and_then(|stored| stored.record(&mut buffer)))
     }
 
-    /// Adds a member that was not known, unless the table is full.
-    fn add_member(&mut self, record: Record<'_>, source: &Source, cx: &mut Ctx<'_>) {
-        let id = record.id();
-        if !self.make_room(cx) {
-            return;
-        }
+    /// Adds a member that was not known, if necessary in place of a tombstone. The table must not be full.
+    pub(super) fn add_member(&mut self, record: Record<'_>, cx: &mut Ctx<'_>) {
         let claim = Claim::new(record.incarnation(), MemberState::Alive);
-        self.table.insert(id, claim, cx.now.as_nanos());
+        self.table.insert(record.id(), claim, cx.now.as_nanos());
         self.apply_record(record, MemberState::Alive, cx);
-        self.enqueue_received(id, Update::Record, source, cx);
+        self.trim_tombstones(cx);
     }
 
     /// Replaces a member's record, and notifies the application of the changes since the state `before`.
@@ -147,11 +142,12 @@ impl Members {
     /// refutation, because the sender has missed it and gossip about it may have ended.
     pub(super) fn prepare_verdict_response(&self, verdict: &Verdict, reply: &mut Reply, config: &Config) {
         let received = Claim::new(verdict.incarnation, verdict.state);
-        reply.known_tombstone = None;
-        let Some(entry) = self.table.get(verdict.id) else { return };
-        if !entry.is_live() && entry.claim() == received {
-            reply.known_tombstone = Some(verdict.id);
-        } else if config.membership.hearsay == Hearsay::Doubt && rules::is_refuted(received, entry.claim()) {
+        let stored = self.table.get(verdict.id).map(Entry::claim);
+        let is_accepted = !verdict.state.is_live() && stored.is_none_or(|stored| stored == received);
+        reply.known_tombstone = is_accepted.then_some(verdict.id);
+
+        let is_refuted = stored.is_some_and(|stored| rules::is_refuted(received, stored));
+        if is_refuted && config.membership.hearsay == Hearsay::Doubt {
             reply.verdict = Some(verdict.id);
         }
     }
@@ -181,26 +177,6 @@ impl Members {
         }
     }
 
-    /// Stores a Down or Left verdict about an unknown member, so that an older Alive is not accepted later
-    /// (rules B2, B3 and B11).
-    fn keep_tombstone(&mut self, verdict: &Verdict, age: u64, source: &Source, cx: &mut Ctx<'_>) {
-        let Verdict { id, incarnation, state, removed, .. } = *verdict;
-        if state.is_live() || age >= nanos(cx.config.membership.forget_after) / 2 {
-            return;
-        }
-        if self.table.never_live() >= cx.config.membership.tombstones_max as usize {
-            cx.stats.ignored_table_full += 1;
-            return;
-        }
-
-        self.table.insert(id, Claim::new(incarnation, state), cx.now.as_nanos().wrapping_sub(age));
-        if removed && state == MemberState::Left {
-            self.table.set_removed(id);
-        }
-        self.schedule_expiry(id, age, cx);
-        self.enqueue_received(id, Update::Verdict, source, cx);
-    }
-
     /// Sets a member's state and incarnation, notifies the application and schedules the expiry. It does not
     /// queue the verdict for gossip (rule B14).
     pub(super) fn set_verdict(&mut self, id: NodeId, claim: Claim, timestamp: u64, cx: &mut Ctx<'_>) {
@@ -208,7 +184,7 @@ impl Members {
         self.store_verdict(id, claim, timestamp, cx);
         self.announce(id, before, cx);
         if !claim.state.is_live() {
-            self.schedule_expiry(id, cx.now.as_nanos().wrapping_sub(timestamp), cx);
+            self.on_tombstone(id, cx);
         }
     }
 
@@ -288,7 +264,7 @@ impl Membership {
         }
 
         let Some(entry) = self.members.table.get(id) else {
-            return self.members.add_member(record, source, cx);
+            return self.on_unknown_record(record, source, reply, cx);
         };
         let before = entry.state();
         let revives = rules::merge(entry.claim(), received, DownEvidence::Nothing) == Outcome::Accepted;
@@ -359,6 +335,21 @@ impl Membership {
         }
     }
 
+    /// Handles the record of a member that has no entry (rule B11).
+    fn on_unknown_record(&mut self, record: Record<'_>, source: &Source, reply: &Reply, cx: &mut Ctx<'_>) {
+        let id = record.id();
+        let follows_refused_verdict = reply.known_tombstone == Some(id);
+        if follows_refused_verdict || !self.members.may_be_live(id, cx) {
+            return;
+        }
+
+        if id != source.sender && self.members.may_lack_tombstone(record.incarnation().epoch, cx.config) {
+            return self.request_confirmation(record, source, cx);
+        }
+        self.members.add_member(record, cx);
+        self.members.enqueue_received(id, Update::Record, source, cx);
+    }
+
     /// Handles a verdict that `source` has issued or relayed.
     pub(super) fn on_verdict(&mut self, verdict: &Verdict, source: &Source, cx: &mut Ctx<'_>) {
         let Verdict { id, incarnation, state, removed, age, author } = *verdict;
@@ -399,7 +390,7 @@ impl Membership {
             Outcome::Ignored => {}
             Outcome::Repeated if stored_age < age => {
                 self.members.table.set_verdict(id, received, timestamp);
-                self.members.schedule_expiry(id, age, cx);
+                self.members.on_tombstone(id, cx);
             }
             Outcome::Repeated => {}
             Outcome::Accepted if state.is_live() && !self.members.may_be_live(id, cx) => {}

@@ -40,6 +40,27 @@ impl Members {
         self.table.iter().filter(|entry| entry.is_shown()).filter_map(view)
     }
 
+    /// Returns the Alive and Suspect members of the local view, and those that flap damping shows as Down.
+    pub(crate) fn undeparted_members(&self) -> impl Iterator<Item = Member<'_>> {
+        self.table.live_entries().filter(|entry| entry.is_shown()).filter_map(view)
+    }
+
+    /// Returns the other members of the local view that are Down, or those that have left, each with the time
+    /// since then. The latest departure comes first.
+    pub(crate) fn departures(
+        &self,
+        state: MemberState,
+        now: Time,
+    ) -> impl Iterator<Item = (NodeId, Duration)> {
+        let shown = self.table.newest_tombstones(state).filter(|entry| entry.is_shown());
+        shown.map(move |entry| (entry.id(), Duration::from_nanos(entry.age(now))))
+    }
+
+    /// Returns the number of members that count towards `members_max`.
+    pub(crate) fn table_usage(&self) -> usize {
+        self.table.members()
+    }
+
     pub(crate) fn member(&self, id: NodeId) -> Option<Member<'_>> {
         self.table.get(id).filter(|entry| entry.is_shown()).and_then(view)
     }
@@ -141,7 +162,8 @@ impl Membership {
     pub(crate) fn check(&self, now: Time, config: &Config) {
         self.members.table.check();
 
-        let suspects = self.members.table.iter().filter(|entry| entry.state() == MemberState::Suspect);
+        let suspects =
+            self.members.table.live_entries().filter(|entry| entry.state() == MemberState::Suspect);
         assert!(
             suspects.map(|entry| entry.id()).eq(self.members.suspicions.keys().copied()),
             "every suspect has its suspicion, and no other member has one"
@@ -160,7 +182,10 @@ impl Membership {
             let has_timer =
                 |entry: Entry<'_>| self.members.deadlines.at(Timer::Probation(entry.id())).is_some();
             let on_probation = |entry: &Entry<'_>| entry.is_on_probation();
-            assert!(self.members.table.iter().filter(on_probation).all(has_timer), "every probation ends");
+            assert!(
+                self.members.table.live_entries().filter(on_probation).all(has_timer),
+                "every probation ends"
+            );
         }
 
         if self.members.is_running() {
@@ -183,8 +208,8 @@ impl Membership {
         let settings = &config.membership;
         assert!(self.members.table.members() <= settings.members_max as usize, "members are bounded");
         assert!(
-            self.members.table.never_live() <= settings.tombstones_max as usize,
-            "never-live tombstones are bounded"
+            self.members.table.tombstones() <= self.members.tombstone_limit(config),
+            "tombstones are bounded"
         );
     }
 }

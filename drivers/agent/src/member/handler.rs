@@ -374,7 +374,7 @@ impl RequestHandler {
         let now = self.bruit.clock().now();
         let on_probation: BTreeMap<String, u64> = self.bruit.read(|node| {
             let left = |id| Some((id, probation::left_ms(node, id, now)?));
-            let left = node.members().filter_map(|member| left(member.id));
+            let left = node.damped_members().filter_map(|member| left(member.id));
             left.map(|(id, left)| (id.to_string(), left)).collect()
         });
 

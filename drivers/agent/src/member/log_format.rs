@@ -220,6 +220,7 @@ fn fields(notice: &Notice<'_>, context: &LogContext<impl Fn(NodeId) -> MemberDet
         }
         Notice::SeedSilent { addr, tries } => json!({ "addr": addr, "tries": tries }),
         Notice::SeedOfOtherCluster { addr } | Notice::AddressLearnt { addr } => json!({ "addr": addr }),
+        Notice::ClusterFull { addr, members_max } => json!({ "addr": addr, "members_max": members_max }),
         Notice::Reincarnated { incarnation } => json!({ "incarnation": incarnation.to_string() }),
         Notice::NameHeld { addr, boot, incarnation } | Notice::NameTaken { addr, boot, incarnation } => {
             json!({ "addr": addr, "boot": format!("{boot:016x}"), "incarnation": incarnation.to_string() })

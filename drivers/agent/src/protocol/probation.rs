@@ -51,7 +51,7 @@ pub(crate) fn describe(left_ms: u64) -> String {
 /// Returns a note about each live member that is reported as down because it has been flapping, sorted by
 /// name.
 pub(crate) fn notes(node: &Node, now: Time) -> Vec<String> {
-    let notes = node.members().filter_map(|member| {
+    let notes = node.damped_members().filter_map(|member| {
         let left = left_ms(node, member.id, now)?;
         Some(format!("{} is on probation: {}", node_label(node, member.id), describe(left)))
     });

@@ -1,5 +1,6 @@
 //! Health warnings: conditions that need an operator's attention although the member is healthy.
 
+mod capacity;
 mod changes;
 mod recent;
 pub mod registers;
@@ -16,6 +17,7 @@ use bruit_core::text::quoted;
 use bruit_core::{ElectionMode, Member, Node, NodeId, Phase, Readiness, Time};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use capacity::refused_join;
 pub(crate) use changes::WarningChanges;
 pub(crate) use recent::RecentWarnings;
 pub use recent::warning_kind;
@@ -83,7 +85,7 @@ pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Ve
         diskless_voter(node),
         stuck_shards(node, now),
     ];
-    warnings.into_iter().flatten().chain(registers::warnings(node)).collect()
+    warnings.into_iter().flatten().chain(capacity::warning(node)).chain(registers::warnings(node)).collect()
 }
 
 /// Returns a warning if this member has accepted writes that are not replicated to any other member.

@@ -14,14 +14,17 @@ pub struct View {
     version: u64,
     me: NodeId,
     members: Vec<Member<'static>>,
+    /// The positions of the live members, which are a small part of `members` under churn.
+    live: Vec<usize>,
     /// The placement with equal weights, built at its first use.
     placement: OnceLock<Placement>,
 }
 
 impl View {
     pub(crate) fn of(node: &Node, version: u64) -> Self {
-        let members = node.members().map(Member::into_owned).collect();
-        Self { version, me: node.id(), members, placement: OnceLock::new() }
+        let members: Vec<_> = node.members().map(Member::into_owned).collect();
+        let live = (0..members.len()).filter(|index| members[*index].state.is_live()).collect();
+        Self { version, me: node.id(), members, live, placement: OnceLock::new() }
     }
 
     /// Returns the number of member changes, of any kind, before this snapshot.
@@ -39,7 +42,7 @@ impl View {
 
     /// Returns the members that are Alive or Suspect, including this one, ordered by id.
     pub fn live_members(&self) -> impl Iterator<Item = &Member<'static>> {
-        self.members.iter().filter(|member| member.state.is_live())
+        self.live.iter().map(|index| &self.members[*index])
     }
 
     /// Returns this member's own entry in the view. Returns `None` during startup, until the node has checked
@@ -60,8 +63,8 @@ impl View {
     /// preferred.
     #[must_use]
     pub fn member_by_name(&self, name: &str) -> Option<&Member<'static>> {
-        let matching = self.members.iter().filter(|member| member.name == name);
-        matching.min_by_key(|member| !member.state.is_live())
+        let has_name = |member: &&Member<'static>| member.name == name;
+        self.live_members().find(has_name).or_else(|| self.members.iter().find(has_name))
     }
 
     /// Chooses `n` live members for a key, or all of them if there are fewer. The members have equal weights,

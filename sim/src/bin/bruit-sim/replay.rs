@@ -18,7 +18,7 @@ pub(super) struct Arguments {
     /// The seed of the plan
     #[arg(required_unless_present = "from")]
     seed: Option<u64>,
-    /// The plan generator: mixed, small, restarts, procedures, layers, basic, wide, elections, generations,
+    /// The plan generator: mixed, small, restarts, procedures, age, layers, basic, wide, elections, generations,
     /// topology, store or locks
     #[arg(long, default_value_t)]
     plans: Generator,

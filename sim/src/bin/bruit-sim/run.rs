@@ -26,7 +26,7 @@ pub(super) struct Arguments {
     /// The seed (default: the scenario's seed, or 1)
     #[arg(long)]
     seed: Option<u64>,
-    /// The plan generator: mixed, small, restarts, procedures, layers, basic, wide, elections, generations,
+    /// The plan generator: mixed, small, restarts, procedures, age, layers, basic, wide, elections, generations,
     /// topology, store or locks
     #[arg(long, default_value_t, conflicts_with = "scenario")]
     plans: Generator,

@@ -16,7 +16,7 @@ pub(super) struct RunSelector {
     /// scenario
     #[arg(value_name = "SEED|FILE|SCENARIO")]
     run: String,
-    /// The plan generator: mixed, small, restarts, procedures, layers, basic, wide, elections, generations,
+    /// The plan generator: mixed, small, restarts, procedures, age, layers, basic, wide, elections, generations,
     /// topology, store or locks
     #[arg(long, default_value_t)]
     plans: Generator,

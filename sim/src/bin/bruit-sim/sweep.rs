@@ -38,8 +38,9 @@ pub(super) struct Arguments {
     jobs: Jobs,
     /// The plan generator: mixed (all features together), small (mixed, with few members and a light load),
     /// restarts (small, with many stops and restarts of persistent voters), procedures (interrupted changes
-    /// of the voters and their settings), basic (a seed's plan never changes), wide (all kinds of fault), or
-    /// a generator for one feature: elections, generations, topology, store or locks
+    /// of the voters and their settings), age (faults after long churn), basic (a seed's plan never changes),
+    /// wide (all kinds of fault), or a generator for one feature: elections, generations, topology, store or
+    /// locks
     #[arg(long, default_value_t, conflicts_with = "scenario")]
     plans: Generator,
     /// Run this scenario with each seed instead of the seed's fault plan

@@ -46,7 +46,7 @@ impl Operator {
         let has_rival_commands = applied.first_rosters + u64::from(self.has_named_voters) > 1;
 
         // Only named voters repeat a creation that has failed, and they need a majority for it.
-        let has_lost_member = disks.0.len() < sim.cluster().len();
+        let has_lost_member = disks.0.len() < sim.cluster().len() - sim.cluster().departed.len();
         let lacks_creator =
             disks.with_latest_roster().is_none() && (!self.has_named_voters || has_lost_member);
 

@@ -44,6 +44,8 @@ impl Op {
             | Self::SetMeta { node, .. }
             | Self::Answers { node, .. }
             | Self::Leave { node, .. }
+            | Self::Depart { node, .. }
+            | Self::Expect { that: Assertion::Delivered { node, .. }, .. }
             | Self::Broadcast { node, .. }
             | Self::Write { node, .. }
             | Self::Kv { node, .. }
@@ -81,6 +83,11 @@ impl Op {
             Self::QueryTo { node, to, .. } => visit(node) && retain_in_group(to, visit),
             Self::Cut { cut, .. } => retain_in_partition(cut, visit),
             Self::AwaitLeader { then, .. } => then.retain_members(visit),
+            Self::Arrive { through, former } => {
+                retain_in_group(through, visit);
+                former.take_if(|former| !visit(former));
+                true
+            }
             Self::Network { network } => {
                 network.links.retain_mut(|pair| visit(&mut pair.from) && visit(&mut pair.to));
                 true

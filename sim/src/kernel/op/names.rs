@@ -105,4 +105,6 @@ names! {
     ShardRequest => "shard-request",
     CrashAtWrite => "crash-at-write",
     SetLease => "set-lease",
+    Arrive => "arrive",
+    Depart => "depart",
 }

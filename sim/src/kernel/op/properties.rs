@@ -74,7 +74,7 @@ impl Op {
     pub const fn births(&self) -> u32 {
         match self {
             Self::Spawn { count, .. } => *count,
-            Self::Clone { .. } | Self::Copy { .. } | Self::Replace { .. } => 1,
+            Self::Clone { .. } | Self::Copy { .. } | Self::Replace { .. } | Self::Arrive { .. } => 1,
             _ => 0,
         }
     }

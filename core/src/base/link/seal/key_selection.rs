@@ -14,6 +14,7 @@ pub(crate) struct Receiver {
     pub(crate) boot: u64,
     /// The keys that the receiver accepts, or `None` if its record is unknown.
     pub(crate) accepted_keys: Option<KeyIds>,
+    pub(crate) is_live: bool,
     /// Whether `accepted_keys` is reliable: the receiver is responding, and its stored record comes from its
     /// current process.
     pub(crate) is_responsive: bool,
@@ -21,7 +22,8 @@ pub(crate) struct Receiver {
 
 impl Receiver {
     /// A multicast group or an unknown receiver.
-    pub(crate) const UNKNOWN: Self = Self { boot: 0, accepted_keys: None, is_responsive: false };
+    pub(crate) const UNKNOWN: Self =
+        Self { boot: 0, accepted_keys: None, is_live: false, is_responsive: false };
 }
 
 /// Returns the index of the first local key that the receiver also has. Without a shared key, returns the
@@ -58,7 +60,7 @@ mod tests {
 
     fn selected(ids: &[u32], accepted_keys: &[u32], is_responsive: bool) -> Range<usize> {
         let accepted_keys = Some(KeyIds::new(accepted_keys.iter().copied().map(KeyId)));
-        select(&local_keys(ids), &Receiver { boot: 1, accepted_keys, is_responsive })
+        select(&local_keys(ids), &Receiver { boot: 1, accepted_keys, is_live: true, is_responsive })
     }
 
     #[test]

@@ -39,6 +39,13 @@ impl NoticeLimiter {
         true
     }
 
+    /// Drops the mismatches of departed members if they leave no room for another one.
+    pub(super) fn make_room_for_mismatch(&mut self, is_live: impl Fn(NodeId) -> bool) {
+        if self.mismatches.len() >= MISMATCHES_MAX {
+            self.mismatches.retain(|id, _| is_live(*id));
+        }
+    }
+
     /// Returns whether to notify the application that a member shares no key with this node. The result is
     /// true once per change of the member's keys.
     pub(super) fn should_report_mismatch(&mut self, id: NodeId, accepted: KeyIds, is_shared: bool) -> bool {
@@ -66,6 +73,15 @@ mod tests {
         assert_eq!(count(1, Time::ZERO), NOTICES_MAX);
         assert_eq!(count(1, Time::ZERO + INTERVAL / 2), 0);
         assert_eq!(count(1, Time::ZERO + INTERVAL), NOTICES_MAX);
+    }
+
+    #[test]
+    fn departed_members_do_not_silence_the_mismatch_of_a_live_one() {
+        let mut limiter = NoticeLimiter::default();
+        for id in (1..200).map(NodeId) {
+            limiter.make_room_for_mismatch(|other| other == id);
+            assert!(limiter.should_report_mismatch(id, KeyIds::UNSEALED, false), "{id}");
+        }
     }
 
     #[test]

@@ -31,8 +31,8 @@ use crate::swim::table::Entry;
 use crate::swim::updates::{accusation_to, live_verdict_of};
 use crate::swim::{Members, Membership, Reply, Source, Timer};
 use crate::wire::{
-    Alive, Datagram, Header, Holder, Join, JoinAnswer, JoinEcho, Message, NameState, Record, RecordBuffer,
-    Swim, Trust,
+    Alive, Datagram, Header, Holder, Join, JoinAnswer, JoinEcho, JoinRefusal, Message, NameState, Record,
+    RecordBuffer, Swim, Trust,
 };
 
 /// The number of unanswered Joins after which a node omits its address from the record, because the responses
@@ -81,6 +81,14 @@ impl Members {
         datagram.push(&accusation_to(boot, entry).into());
         datagram.send_alone();
     }
+}
+
+/// Informs a joiner that the table is full of live members (rule B11).
+fn send_refusal(source: &Source, cx: &mut Ctx<'_>) {
+    let refusal = JoinRefusal { members_max: cx.config.membership.members_max };
+    let mut datagram = cx.datagram(source.from, source.sender);
+    datagram.push(&refusal.into());
+    datagram.send_alone();
 }
 
 impl Membership {
@@ -228,7 +236,12 @@ impl Membership {
         let mut reply = Reply::default();
         self.on_record(join.record, &source, &mut reply, cx);
 
-        let Some(entry) = self.members.table.get(source.sender) else { return };
+        let stored = self.members.table.get(source.sender);
+        if self.members.is_full(cx.config) && !stored.is_some_and(Entry::is_live) {
+            return send_refusal(&source, cx);
+        }
+
+        let Some(entry) = stored else { return };
         if entry.is_live() && matches_record(entry) {
             // A routine Join may come from a temporary port, which must not replace a path that works.
             let has_working_path = was_live && !entry.reach().accepts_new_path();
@@ -237,6 +250,9 @@ impl Membership {
             }
             self.answer_join(&source, was_live, cx);
             self.learn_address_from(source.from, cx);
+            if !was_live {
+                self.members.note_newcomer(source.sender, cx);
+            }
             if !was_known {
                 self.join_targets.add_joiner(source.sender);
             }
@@ -528,7 +544,7 @@ impl Membership {
         let is_isolated = self.join_targets.joined && self.members.cluster_size() <= 1;
         let contacted = self.join_targets.all().filter(|join_target| is_isolated || join_target.addr == to);
         let tries = contacted.map(|join_target| join_target.tries).fold(0, u32::saturating_add);
-        let is_known = || self.members.table.iter().any(|entry| entry.is_live() && entry.addr() == Some(to));
+        let is_known = || self.members.table.live_entries().any(|entry| entry.addr() == Some(to));
         let keeps_addr = self.members.cluster_size() > 1 && (tries.is_multiple_of(2) || is_known());
         tries > TRIES_WITH_ADDRESS && !keeps_addr
     }
@@ -595,6 +611,26 @@ impl Membership {
 
         if answer.members > 1 || self.members.cluster_size() > 2 {
             self.members.compare_with(source.sender, source.from, cx);
+        }
+    }
+
+    /// Handles a JoinRefusal. The Joins continue, because the next departure makes room.
+    pub(in crate::membership::swim) fn on_join_refusal(
+        &mut self,
+        source: &Source,
+        refusal: JoinRefusal,
+        cx: &mut Ctx<'_>,
+    ) {
+        let addr = self.join_targets.answered_by((source.sender, source.boot)).unwrap_or(source.from);
+        if !self.join_targets.take_awaits_answer(addr) {
+            cx.stats.ignored_unknown_sender += 1;
+            return;
+        }
+
+        let JoinRefusal { members_max } = refusal;
+        self.join_targets.update(addr, |join_target| join_target.tries = 0);
+        if self.join_targets.may_report_refusal(cx.now) {
+            cx.out.notify(Notice::ClusterFull { addr, members_max });
         }
     }
 

@@ -49,11 +49,6 @@ impl<'a> Entry<'a> {
         self.head.is_live()
     }
 
-    /// Whether the entry is a tombstone for an id that was never live on this node.
-    pub(in crate::membership::swim) const fn is_never_live(self) -> bool {
-        self.head.is_never_live()
-    }
-
     /// Whether the tombstone is in the second half of its lifetime, in which it is neither hashed nor spread
     /// (rule B3).
     pub(in crate::membership::swim) const fn is_retired_tombstone(self) -> bool {

@@ -1,7 +1,6 @@
 //! Peer selection: picks members from the table in probe order, by ring position, or at random.
 
 use alloc::vec::Vec;
-use core::net::SocketAddr;
 
 use super::Table;
 use super::entry::Entry;
@@ -54,7 +53,7 @@ impl Table {
     }
 
     /// Appends up to `count` distinct random members from the probe order that satisfy `is_eligible` to
-    /// `chosen`.
+    /// `chosen`. It appends fewer only if no more are eligible.
     pub(in crate::membership::swim) fn choose_where(
         &self,
         count: usize,
@@ -75,11 +74,21 @@ impl Table {
                 chosen.push(entry.id());
             }
         }
-    }
 
-    /// Selects a Down member with a known address, round-robin in id order (rule B8).
-    pub(in crate::membership::swim) fn choose_down(&self, turn: usize) -> Option<(NodeId, SocketAddr)> {
-        let id = self.down.iter().nth(turn % self.down.len().max(1))?;
-        Some((*id, self.get(*id)?.addr()?))
+        // Random picks miss the eligible members if those are few.
+        let end = start + count;
+        let picked = chosen.len();
+        if picked == end {
+            return;
+        }
+        for entry in self.order.iter().map(|row| self.entry(row)) {
+            if is_eligible(entry) && !chosen[start..picked].contains(&entry.id()) {
+                chosen.push(entry.id());
+            }
+        }
+        if chosen.len() > end {
+            rng.shuffle(&mut chosen[picked..]);
+            chosen.truncate(end);
+        }
     }
 }

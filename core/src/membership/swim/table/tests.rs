@@ -2,7 +2,6 @@ use super::*;
 use crate::base::id::Rank;
 use crate::reconcile::Fingerprints as _;
 use crate::wire::{KeyRange, RecordBuffer, RecordFields};
-use core::time::Duration;
 
 const NOW: Time = Time::from_secs(100);
 
@@ -54,7 +53,7 @@ fn count_of_visible_members_is_correct_after_every_change() {
     shown(&table, 0, "a retired tombstone");
     assert_eq!(table.get(two).map(|entry| entry.visibility()), Some(Visibility::Admitted), "known before");
     table.expire_at(two, NOW);
-    assert!(table.choose_down(0).is_some(), "its address is kept for healing");
+    assert!(table.get(two).and_then(Entry::addr).is_some(), "its address is kept for healing");
 
     table.set_verdict(two, claim(2, MemberState::Alive), NOW.as_nanos());
     table.add_to_probe_order(two, &mut rng);
@@ -87,55 +86,35 @@ fn superseded_removal_does_not_affect_the_root_hash() {
 
 // Rule B11.
 #[test]
-fn member_that_is_repeatedly_marked_down_has_only_one_expiry() {
-    let two = NodeId(2);
-    let three = NodeId(3);
+fn tombstones_are_ordered_by_their_latest_verdicts_even_before_time_zero() {
     let mut table = Table::new(NodeId(1));
-    for id in [two, three] {
-        table.insert(id, claim(1, MemberState::Left), NOW.as_nanos());
-        table.set_content(id, Record::trusted(&record(id)), false);
+    for (id, age) in [(2, 500), (3, 10), (4, 300), (5, 50)] {
+        let timestamp = NOW.as_nanos().wrapping_sub(Time::from_secs(age).as_nanos());
+        table.insert(NodeId(id), claim(1, MemberState::Down), timestamp);
     }
 
-    for epoch in 1..50 {
-        table.set_verdict(two, claim(epoch, MemberState::Down), NOW.as_nanos());
-        table.expire_at(two, NOW + Duration::from_secs(epoch));
-    }
-    table.set_verdict(three, claim(1, MemberState::Down), NOW.as_nanos());
-    table.expire_at(three, NOW + Duration::from_secs(9));
-    assert_eq!(table.expiries.len(), 2);
-
-    let turns: Vec<_> = (0..4).filter_map(|turn| table.choose_down(turn)).map(|(id, _)| id).collect();
-    assert_eq!(turns, [two, three, two, three]);
-
-    table.remove(two);
-    assert_eq!(table.expiries.len(), 1);
+    table.set_verdict(NodeId(2), claim(2, MemberState::Down), NOW.as_nanos());
+    table.check();
+    assert!(table.newest_tombstones(MemberState::Down).map(|entry| entry.id().0).eq([2, 3, 5, 4]));
 }
 
 #[test]
-fn only_old_tombstones_of_former_members_can_be_evicted() {
+fn random_choice_finds_the_few_eligible_members_among_many() {
     let mut table = Table::new(NodeId(1));
-    for (id, state, was_live, is_retired_tombstone) in [
-        (2, MemberState::Down, true, false),
-        (3, MemberState::Down, true, true),
-        (4, MemberState::Left, true, true),
-        (5, MemberState::Left, false, true),
-    ] {
-        let first = if was_live { MemberState::Suspect } else { state };
-        table.insert(NodeId(id), claim(1, first), NOW.as_nanos());
-        table.set_verdict(NodeId(id), claim(1, state), NOW.as_nanos());
-        if is_retired_tombstone {
-            table.retire_tombstone(NodeId(id));
-        }
-        table.expire_at(NodeId(id), NOW + Duration::from_secs(id));
-        table.check();
+    let mut rng = Rng::new([1; 32], crate::base::rng::Stream::Membership);
+    for id in (2..500).map(NodeId) {
+        table.insert(id, claim(1, MemberState::Alive), NOW.as_nanos());
+        table.add_to_probe_order(id, &mut rng);
     }
 
-    assert_eq!((table.members(), table.never_live()), (3, 1));
-    for id in [4, 3] {
-        assert_eq!(table.first_evictable(), Some(NodeId(id)));
-        table.remove(NodeId(id));
+    let mut chosen = Vec::new();
+    for _ in 0..20 {
+        table.choose_where(2, &mut rng, &mut chosen, |entry| entry.id().0 < 5);
     }
-    assert_eq!(table.first_evictable(), None);
+
+    assert_eq!(chosen.len(), 40);
+    assert!(chosen.chunks(2).all(|pair| pair[0] != pair[1]));
+    assert_eq!(BTreeSet::from_iter(chosen), [2, 3, 4].map(NodeId).into());
 }
 
 // The second process's record replaces the first one's, but the verdict was about the first process.

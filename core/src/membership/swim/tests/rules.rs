@@ -38,41 +38,6 @@ fn tables_converge_after_more_crashes_than_tombstones_max() {
 }
 
 #[test]
-fn excess_tombstones_of_unknown_ids_do_not_evict_members() {
-    let mut config = Config::lan("test");
-    config.membership.tombstones_max = 6;
-    let mut lan = Lan::with(4, &config);
-    lan.run(2_000);
-    lan.nodes.remove(&4);
-    lan.run(15_000);
-
-    let flood: Vec<Message<'_>> = (100..120).map(|id| verdict(id, MemberState::Down).into()).collect();
-    let bytes = datagram(&lan, 2, 1, &flood);
-    lan.event(1, Event::Datagram { from: addr(2), bytes: &bytes });
-    assert_eq!(live_and_gone(&lan, 1).1, [4, 100, 101, 102, 103, 104, 105]);
-    assert_eq!(lan.nodes[&1].stats().ignored_table_full, 14);
-}
-
-// Rule B11.
-#[test]
-fn full_table_evicts_only_tombstones_past_half_their_lifetime() {
-    let mut config = Config::lan("test");
-    config.membership.members_max = 4;
-    config.membership.forget_after = Duration::from_secs(600);
-    let mut lan = Lan::with(4, &config);
-    lan.run(2_000);
-    lan.nodes.remove(&4);
-    lan.run(15_000);
-
-    lan.start(boot(5, 1), &config);
-    lan.run(60_000);
-    assert_eq!(live_and_gone(&lan, 1), (vec![1, 2, 3], vec![4]), "a recent tombstone is kept");
-
-    lan.run(300_000);
-    assert_eq!(live_and_gone(&lan, 1), (vec![1, 2, 3, 5], vec![]), "a retired tombstone is evicted");
-}
-
-#[test]
 fn removal_at_outdated_incarnation_has_no_lasting_effect() {
     // Rule A7: member 1 removes member 3 at the outdated incarnation 1.0, and then receives a Down for 1.1.
     for crashes in [true, false] {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bruit_core::{Notice, Time};
 
-use super::HealthWarning;
+use super::{HealthWarning, refused_join};
 use crate::base::trouble::Trouble;
 use crate::subscriptions::notices::DriverNotice;
 
@@ -18,6 +18,7 @@ const RETENTION: Duration = Duration::from_secs(600);
 pub fn warning_kind(notice: &DriverNotice) -> Option<&'static str> {
     Some(match notice {
         DriverNotice::Node(Notice::SeedOfOtherCluster { .. }) => "cluster",
+        DriverNotice::Node(Notice::ClusterFull { .. }) => "cluster-full",
         DriverNotice::Node(_) | DriverNotice::Lagged { .. } => return None,
         DriverNotice::Trouble(trouble) => match trouble {
             Trouble::Store { .. }
@@ -47,6 +48,10 @@ pub(crate) struct RecentWarnings {
 
 impl RecentWarnings {
     pub(crate) fn record(&mut self, notice: &DriverNotice, now: impl FnOnce() -> Time) {
+        if matches!(notice, DriverNotice::Node(Notice::Joined { .. })) {
+            self.by_kind.remove("cluster-full");
+        }
+
         let Some(kind) = warning_kind(notice) else { return };
         let text = match notice {
             DriverNotice::Trouble(trouble) if trouble.is_write_failure() => {
@@ -54,6 +59,9 @@ impl RecentWarnings {
                 return;
             }
             DriverNotice::Trouble(trouble) => trouble.to_string(),
+            DriverNotice::Node(Notice::ClusterFull { addr, members_max }) => {
+                refused_join(*addr, *members_max)
+            }
             DriverNotice::Node(_) | DriverNotice::Lagged { .. } => {
                 "a seed belongs to another cluster".to_owned()
             }

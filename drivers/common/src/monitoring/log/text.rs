@@ -12,6 +12,7 @@ use bruit_core::text::quoted;
 use bruit_core::{Member, MessageId, Node, NodeId, Notice, broadcast::Reached};
 
 use crate::base::text::{harmless, span};
+use crate::monitoring::health::refused_join;
 use crate::subscriptions::notices::DriverNotice;
 
 /// The context that is needed to format a notice.
@@ -80,6 +81,7 @@ fn subject(notice: &Notice<'_>) -> (Option<NodeId>, Option<SocketAddr>) {
         | Notice::Leadership(Leadership::Following { leader: id, addr, .. }) => (Some(*id), Some(*addr)),
         Notice::SeedSilent { addr, .. }
         | Notice::SeedOfOtherCluster { addr }
+        | Notice::ClusterFull { addr, .. }
         | Notice::Elsewhere { seen: addr }
         | Notice::AddressLearnt { addr }
         | Notice::NameHeld { addr, .. }
@@ -116,6 +118,7 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
             )
         }
         Notice::SeedOfOtherCluster { addr } => format!("{addr} belongs to a different cluster"),
+        Notice::ClusterFull { addr, members_max } => refused_join(*addr, *members_max),
         Notice::Unreached { id, addr, path: Some(path), .. } => {
             let id = label(*id);
             format!("{id} does not respond at its advertised address {addr}, but is reachable at {path}")

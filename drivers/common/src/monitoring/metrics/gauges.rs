@@ -81,7 +81,8 @@ fn coordination_gauges(node: &Node, now: Time, warnings: &[HealthWarning]) -> [M
 }
 
 fn membership_gauges(node: &Node) -> Vec<Metric> {
-    let count = |state| node.members().filter(|member| member.state == state).count() as u64;
+    let states: Vec<MemberState> = node.members().map(|member| member.state).collect();
+    let count = |state| states.iter().filter(|other| **other == state).count() as u64;
     vec![
         Metric::new(
             "members_alive",
