@@ -147,7 +147,7 @@ fn broadcast_traces_match_their_golden_hashes() -> Checked {
 
 /// The seeds whose trace hashes are stored as golden values. Together, their fault plans contain every kind
 /// of operation that can be generated. Most plans use few members, to keep the test fast.
-const PINNED_SEEDS: [(Generator, &[u64]); 9] = [
+const PINNED_SEEDS: [(Generator, &[u64]); 10] = [
     (Generator::Only(Plans::Basic), &[13, 15, 32]),
     (Generator::Only(Plans::Wide), &[3, 106, 140]),
     (Generator::Only(Plans::Elections), &[48]),
@@ -157,6 +157,7 @@ const PINNED_SEEDS: [(Generator, &[u64]); 9] = [
     (Generator::Only(Plans::Locks), &[64]),
     (Generator::Mixed, &[67, 81, 113, 182, 197, 309, 330]),
     (Generator::Procedures, &[2]),
+    (Generator::Age, &[1]),
 ];
 
 /// Returns the names of the operations in a seed's plan, including nested ones.

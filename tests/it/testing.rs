@@ -75,6 +75,17 @@ fn a_buggy_application_passes_without_the_triggering_fault() {
 }
 
 #[test]
+#[ignore = "long"]
+fn aged_test_passes_more_names_than_the_nodes_remember() {
+    let test = check(Voter::default).seeds(0..1).faults([]).workload(vote).aged();
+    test.finally("the nodes have forgotten most voters", |cluster| {
+        cluster.apps().all(|voter| voter.votes > 100)
+            && cluster.nodes().all(|(_, node)| node.stats().tombstones_evicted > 50)
+    })
+    .run();
+}
+
+#[test]
 fn application_panic_is_reported_with_location() {
     #[derive(Debug)]
     struct Panicking;

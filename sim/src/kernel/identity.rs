@@ -97,7 +97,11 @@ impl<P: Process> Sim<P> {
     }
 
     /// Applies [`Op::Arrive`].
-    pub(super) fn spawn_through(&mut self, through: &[Index], former: Option<Index>) -> Result<(), Violation> {
+    pub(super) fn spawn_through(
+        &mut self,
+        through: &[Index],
+        former: Option<Index>,
+    ) -> Result<(), Violation> {
         let seeds = through.iter().map(|seed| self.cluster.addr(*seed)).collect();
         let spawn = Spawn::new().join(if through.is_empty() { Join::First(3) } else { Join::Seeds(seeds) });
         match former {

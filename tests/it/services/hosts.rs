@@ -58,6 +58,21 @@ fn link_delay_postpones_the_first_contact() {
 }
 
 #[test]
+#[ignore = "deep"]
+fn aged_service_outlives_many_hosts() {
+    let service = |host: Host, ()| async move {
+        let _bruit = start(&host).await;
+        host.shutdown().await;
+    };
+
+    let test = check(|| (), service).nodes(3..=3).seeds(0..1).faults([]).aged();
+    test.finally("only the first hosts remain", |run| {
+        run.nodes().all(|(_, node)| node.member_count() == 3 && node.members().count() > 100)
+    })
+    .run();
+}
+
+#[test]
 fn a_panic_in_a_detached_task_fails_the_run() {
     let service = |host: Host, ()| async move {
         tokio::spawn(async move {

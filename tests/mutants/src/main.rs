@@ -1,5 +1,6 @@
 //! Breaks the core on purpose, once for each check, to show that the check notices. See README.md.
 
+mod age;
 mod broadcast;
 mod election;
 mod fixes;
@@ -57,6 +58,8 @@ enum By {
     RestartsSweep,
     /// The same with plans of the voters' procedures.
     ProceduresSweep,
+    /// The same with plans of long churn.
+    AgeSweep,
     /// A plan in `tests/it/plans` under the grades, with its own seed or one of a few others.
     Plan(&'static str),
     /// A test of `tests/it`.
@@ -138,11 +141,7 @@ const MUTANTS: &[Mutant] = &[
         name: "no-healing",
         checks: &["CM7", "CM10"],
         patches: &[
-            (
-                HEAL,
-                "if let Some((id, addr)) = self.members.table.choose_down(round)",
-                "if let Some((id, addr)) = self.members.table.choose_down(round).filter(|_| false)",
-            ),
+            (HEAL, "self.healing.select(&self.members.table)", "Vec::<NodeId>::new()"),
             (
                 HEAL,
                 "if let Some(join_target) = unconnected.get(round % unconnected.len().max(1))",
@@ -270,6 +269,7 @@ fn main() -> ExitCode {
     };
     let all: Vec<&Mutant> = [
         MUTANTS,
+        age::MUTANTS,
         broadcast::MUTANTS,
         election::MUTANTS,
         fixes::MUTANTS,

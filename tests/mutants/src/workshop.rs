@@ -122,6 +122,7 @@ impl Workshop {
             By::SmallSweep => self.sweep_in_slices("small", mutant),
             By::RestartsSweep => self.sweep_in_slices("restarts", mutant),
             By::ProceduresSweep => self.sweep_in_slices("procedures", mutant),
+            By::AgeSweep => self.sweep_in_slices("age", mutant),
             By::Plan(name) => self.catch_with_plan(&regression_plan(&self.source, name), mutant),
             By::Scenario(name) => self.test(SCENARIOS, name, mutant),
             By::Model(name) | By::Unit(name) => self.test(CORE_TESTS, name, mutant),

@@ -63,4 +63,5 @@ fn an_import_fills_the_quota_exactly_or_writes_nothing() {
         assert_outcome(&import(&agent, store, &agent.cli_ok(&[store, "export"]), &[]), 0, "200 keys");
     }
     assert_outcome(&leader.cli(&["health"]), 0, "registers nearly full: 94800 bytes");
+    assert_outcome(&agent.cli(&["health"]), 0, "of at most 96400 bytes in the KV store");
 }

@@ -113,3 +113,15 @@ fn isolated_member_is_unhealthy_with_and_without_a_roster() {
         other.signal("CONT");
     }
 }
+
+#[test]
+fn full_cluster_warns_and_the_refused_member_learns_the_cause() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let seed = Agent::start_with(dir.path(), "seed", &[], &[], "members_max = 1\n");
+    let refused = Agent::start_with(dir.path(), "refused", &[&seed.addr], &[], "members_max = 1\n");
+
+    refused.wait("the refusal", |line| line["event"] == "cluster-full");
+    for (agent, warning) in [(&seed, "1 of at most 1 live members"), (&refused, "cluster full")] {
+        wait_until(warning, || health(agent).1.contains(warning).then_some(()));
+    }
+}

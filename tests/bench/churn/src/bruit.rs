@@ -64,7 +64,9 @@ impl Protocol for Member {
             self.has_work = false;
             let writes = vec![Write::put("started", self.node.id().to_string())];
             let broadcast = Broadcast::new("started", [0; 64]);
-            for command in [Command::Broadcast(broadcast), Command::Write(writes.clone()), Command::Kv(writes)] {
+            for command in
+                [Command::Broadcast(broadcast), Command::Write(writes.clone()), Command::Kv(writes)]
+            {
                 self.node.handle_into(Event::Command(command), now, &mut self.out);
             }
         }

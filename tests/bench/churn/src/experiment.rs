@@ -27,8 +27,7 @@ const SAMPLES: u32 = 15;
 /// The members of one library. They are numbered in the order of their start.
 pub trait Cluster {
     fn start(&mut self, number: u32, seed: u32);
-    /// Begins a graceful leave, if the library has one.
-    fn leave(&mut self, _number: u32) {}
+    fn leave(&mut self, number: u32);
     fn stop(&mut self, number: u32);
     fn set_partitioned(&mut self, is_partitioned: bool);
     fn run(&mut self, time: Duration);
@@ -36,9 +35,7 @@ pub trait Cluster {
     fn has_converged(&self) -> bool;
     fn bytes_sent(&self) -> u64;
     /// Counts the instructions of all members in the next [`IDLE_TIME`], on a copy of the cluster.
-    fn idle_instructions(&self) -> Option<u64> {
-        None
-    }
+    fn idle_instructions(&self) -> Option<u64>;
 }
 
 pub fn addr(number: u32) -> SocketAddr {
@@ -152,7 +149,10 @@ impl Experiment {
         let mut waited = Duration::ZERO;
         while !self.cluster.has_converged() {
             if waited >= TIMEOUT {
-                return Err(format!("not converged {TIMEOUT:?} after {cause}, at {} names", self.last_number));
+                return Err(format!(
+                    "not converged {TIMEOUT:?} after {cause}, at {} names",
+                    self.last_number
+                ));
             }
             self.cluster.run(POLL_INTERVAL);
             waited += POLL_INTERVAL;

@@ -75,7 +75,8 @@ impl Protocol for Member {
 
     fn new(number: u32, (): &(), _: Duration) -> Self {
         let config = Config::new_lan(NonZeroU32::new(MEMBERS).expect("the cluster has members"));
-        let foca = Foca::new(Id::new(number), config, XorShiftRng::seed_from_u64(number.into()), PostcardCodec);
+        let foca =
+            Foca::new(Id::new(number), config, XorShiftRng::seed_from_u64(number.into()), PostcardCodec);
         Self { foca, effects: Effects::default(), has_left: false }
     }
 

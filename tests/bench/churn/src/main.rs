@@ -1,7 +1,6 @@
 //! Measures how a cluster of 20 members ages while a new name joins every two seconds. See `../README.md`.
 
 mod bruit;
-mod chitchat_;
 #[expect(dead_code, reason = "this benchmark reads only the size of the heap")]
 #[path = "../../peers/src/count.rs"]
 mod count;
@@ -15,7 +14,7 @@ use std::time::{Duration, Instant};
 use experiment::{Cluster, Experiment, Figures};
 use network::Network;
 
-const USAGE: &str = "usage: bruit-churn bruit|bruit-with-data|foca|chitchat [DIVISOR [MINUTES]]";
+const USAGE: &str = "usage: bruit-churn bruit|bruit-with-data|foca [DIVISOR [MINUTES]]";
 const NAMES: u32 = 60_000;
 /// Vectors grow in steps and timers have jitter, so a smaller rise does not count as growth.
 const GROWTH_MAX: f64 = 1.05;
@@ -23,16 +22,18 @@ const GROWTH_MAX: f64 = 1.05;
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let number = |index: usize, default| args.get(index).map_or(Ok(default), |text| text.parse::<u32>());
-    let (Some(library), Ok(divisor @ 1..=100), Ok(minutes)) = (args.first(), number(1, 1), number(2, 120)) else {
+    let (Some(library), Ok(divisor @ 1..=100), Ok(minutes)) = (args.first(), number(1, 1), number(2, 120))
+    else {
         eprintln!("{USAGE}");
         return ExitCode::from(2);
     };
 
     let cluster: Box<dyn Cluster> = match library.as_str() {
         "bruit" => Box::new(Network::<bruit::Member>::new(bruit::Settings { divisor, has_data: false })),
-        "bruit-with-data" => Box::new(Network::<bruit::Member>::new(bruit::Settings { divisor, has_data: true })),
+        "bruit-with-data" => {
+            Box::new(Network::<bruit::Member>::new(bruit::Settings { divisor, has_data: true }))
+        }
         "foca" => Box::new(Network::<foca_::Member>::new(())),
-        "chitchat" => Box::new(chitchat_::Members::new()),
         bruit::REPLAY => {
             bruit::replay();
             return ExitCode::SUCCESS;
@@ -55,7 +56,9 @@ fn main() -> ExitCode {
 
 /// Prints the figures of the new cluster, and those after each third of the names.
 fn run(mut experiment: Experiment, names: u32, deadline: Instant) -> Result<Vec<Figures>, String> {
-    println!("| names | heap | idle bytes/s | idle instructions/s | join | detection | healing | bytes/s under churn |");
+    println!(
+        "| names | heap | idle bytes/s | idle instructions/s | join | detection | healing | bytes/s under churn |"
+    );
     println!("|---:|---:|---:|---:|---:|---:|---:|---:|");
 
     let mut rows = Vec::new();

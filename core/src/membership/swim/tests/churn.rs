@@ -4,7 +4,7 @@ use core::ops::Range;
 
 use super::support::{deliver, live_and_gone, record, table, verdict};
 use crate::api::action::{MemberChange, Notice};
-use crate::api::command::Command;
+use crate::api::command::{Broadcast, Command};
 use crate::base::id::{Incarnation, Rank};
 use crate::lan::{Lan, addr, boot};
 use crate::quorum::{Roster, RosterChange, Seat};
@@ -135,6 +135,26 @@ fn paused_member_returns_without_reviving_an_evicted_one() {
     lan.run(20_000);
     assert_eq!([ups(&lan, 1, 4), ups(&lan, 2, 4)], [1, 1]);
     assert!((1..=3).all(|id| live_and_gone(&lan, id).0 == [1, 2, 3]));
+}
+
+// Rule B11.
+#[test]
+fn evicted_member_returns_from_a_partition_without_a_repeated_broadcast() {
+    let mut lan = cluster(3, 4, 1);
+    for id in [1, 3] {
+        lan.command(id, Command::Broadcast(Broadcast::new("", "before")));
+    }
+    lan.run(1_000);
+
+    lan.side.insert(3, 1);
+    lan.command(3, Command::Broadcast(Broadcast::new("", "during")));
+    lan.run(10_000);
+    churn(&mut lan, 10..22);
+    assert!(table(&lan, 1).get(NodeId(3)).is_none());
+
+    lan.side.clear();
+    lan.run(30_000);
+    assert_eq!([1, 2, 3].map(|id| lan.nodes[&id].stats().broadcasts_delivered), [3; 3]);
 }
 
 // Rule B11.

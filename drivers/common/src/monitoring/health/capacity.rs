@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use bruit_core::Node;
+use bruit_core::limits::LOCK_PLACES_MAX;
 
 use super::HealthWarning;
 
@@ -24,7 +25,19 @@ fn tables(node: &Node) -> impl Iterator<Item = Table> {
         max: node.config().membership.members_max as usize,
         remedy: "raise `membership.members_max` on all members",
     };
-    [members].into_iter()
+    let kv = Table {
+        entries: "bytes in the KV store",
+        used: node.kv().usage().bytes,
+        max: node.config().store.quota_bytes as usize,
+        remedy: "delete keys, or raise `store.quota_bytes` on all members",
+    };
+    let locks = Table {
+        entries: "lock holders and waiters",
+        used: node.locks().table_len(),
+        max: LOCK_PLACES_MAX,
+        remedy: "use fewer locks or shards",
+    };
+    [members, kv, locks].into_iter().filter(|table| table.used > 0)
 }
 
 /// Returns one warning for all tables that are nearly full.

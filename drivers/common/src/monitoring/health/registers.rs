@@ -67,12 +67,12 @@ pub(super) fn warnings(node: &Node) -> Vec<HealthWarning> {
         .collect()
 }
 
-/// Warns when less than a tenth of the quota is free.
+/// Warns when less than a fifth of the quota is free.
 fn quota_warning(node: &Node) -> Option<String> {
     let bytes = node.registers().bytes();
     let quota = node.extended_config().registers.quota_bytes as usize;
 
-    (bytes > quota - quota / 10).then(|| {
+    (bytes > quota - quota / 5).then(|| {
         format!(
             "registers nearly full: {bytes} bytes are stored, and registers.quota_bytes is {quota}; delete keys \
              with `bruit register delete`"
