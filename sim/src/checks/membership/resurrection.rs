@@ -1,7 +1,8 @@
 //! CM3: within `forget_after` of a Down or Left verdict, an observer never considers the member alive again
-//! at the same or a lower incarnation (rule B3). This holds even if the tombstone was dropped early.
+//! at the same or a lower incarnation (rule B3). After an eviction of the tombstone, only a process that still
+//! exists may return (rule B11).
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use bruit_core::{Incarnation, MemberChange, MemberState, NodeId, Time};
 
@@ -15,6 +16,15 @@ use crate::kernel::{Check, Happening, Violation};
 pub(crate) struct NoResurrection {
     dead_incarnation: HashMap<(Index, NodeId), Incarnation>,
     declared_at: HashMap<(NodeId, Incarnation), Time>,
+    /// The members that have left each observer's view, which precedes an eviction.
+    forgotten: HashSet<(Index, NodeId)>,
+}
+
+/// Returns whether the observer has evicted tombstones, and a process of the member can have just responded.
+fn may_return_from_eviction(observer: Index, id: NodeId, cx: &CheckContext<'_>) -> bool {
+    let exists = |process: &Index| cx.world.crashed(*process).is_none_or(|at| cx.at < at + cx.bounds.spread);
+    cx.node(observer).is_some_and(|node| node.stats().tombstones_evicted > 0)
+        && cx.world.processes(id).iter().any(exists)
 }
 
 impl Check<CheckContext<'_>> for NoResurrection {
@@ -34,8 +44,13 @@ impl Check<CheckContext<'_>> for NoResurrection {
                 let dead_incarnation = self.dead_incarnation.entry(key).or_insert(member.incarnation);
                 *dead_incarnation = member.incarnation.max(*dead_incarnation);
             }
+            MemberChange::Forgotten => _ = self.forgotten.insert(key),
             MemberChange::Up | MemberChange::Refuted | MemberChange::Updated => {
                 cx.count_evaluation();
+                if self.forgotten.remove(&key) && may_return_from_eviction(observer, member.id, cx) {
+                    self.dead_incarnation.remove(&key);
+                }
+
                 let Some(dead_incarnation) = self
                     .dead_incarnation
                     .get(&key)
