@@ -199,7 +199,12 @@ impl Churn {
 
         let count = CACHE_BYTES / 3 / MESSAGE_BYTES;
         self.act(isolation(node, PARTITION_TIME));
-        self.act(broadcast(sender, count));
+
+        // One message per second, because a burst can exceed `pending_bytes_max`.
+        for second in 0..count {
+            let at = self.now + Duration::from_secs(second.into());
+            self.acts.push(Act { at, op: broadcast(sender, 1) });
+        }
         self.now += PARTITION_TIME - SPREAD_TIME;
         self.end_job(sender);
 

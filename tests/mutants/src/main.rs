@@ -249,11 +249,7 @@ const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "entries-are-not-counted",
         checks: &["CS10"],
-        patches: &[(
-            "core/src/membership/swim/table.rs",
-            "        self.counts.replace(Counts::default(), Counts::of(self.rows.head(row)));\n",
-            "",
-        )],
+        patches: &[("core/src/membership/swim/table.rs", "self.departures.insert(head);", "")],
         by: By::Sweep,
     },
 ];
