@@ -1,34 +1,72 @@
-//! A complete member in a mio loop: `mio_member NAME STATE_DIR ADDR [SEED]...`. The voters are a, b and c.
+//! A bare node in a mio loop: `mio_member NAME STATE_DIR ADDR [SEED]...`. The voters are a, b and c.
 //! Each member requests the lock `job`. The holder broadcasts its name and writes it to the KV store.
+//! Press Enter to leave. The member uses neither DNS nor encryption.
 #![expect(clippy::std_instead_of_core, reason = "the example uses std throughout")]
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind::WouldBlock, Write as _};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use std::{env, error::Error, fs, path::Path};
+use std::{env, error::Error, fs, net::SocketAddr, path::Path, sync::mpsc, thread};
 
 use bruit_core::{Action, Boot, Broadcast, Command, Config, ElectionMode, Event, Node, NodeId, Notice, Slot};
-use bruit_core::{Time, Write, locks::LockState, quorum::Voters, state_file};
+use bruit_core::{ExtendedConfig, Phase, Time, Write, locks::LockState, quorum::Voters, state_file};
 use mio::{Events, Interest, Poll, Token, net::UdpSocket};
 
-fn main() -> Result<(), Box<dyn Error>> {
+type Fallible<T = ()> = Result<T, Box<dyn Error>>;
+
+struct Member<'a> {
+    node: Node,
+    dir: &'a Path,
+    poll: Poll,
+    /// The node's socket, and then the latest one for `sends_anew`.
+    sockets: Vec<UdpSocket>,
+}
+
+fn main() -> Fallible {
     let args: Vec<String> = env::args().skip(1).collect();
     let [name, dir, addr, seeds @ ..] = args.as_slice() else {
         return Err("usage: mio_member NAME STATE_DIR ADDR [SEED]...".into());
     };
     let seeds = seeds.iter().map(|seed| seed.parse()).collect::<Result<_, _>>()?;
-
-    let mut socket = UdpSocket::bind(addr.parse()?)?;
     let dir = Path::new(dir);
-    let mut poll = Poll::new()?;
-    let mut events = Events::with_capacity(1);
-    let mut buffer = vec![0; 65_535];
-    poll.registry().register(&mut socket, Token(0), Interest::READABLE)?;
-    println!("listening on {}", socket.local_addr()?);
+    let _lock = lock(dir)?;
 
-    let epoch = SystemTime::now().duration_since(UNIX_EPOCH)?.as_nanos().try_into()?;
-    let mut boot = Boot::new(NodeId::from_name(name), name, socket.local_addr()?, epoch, random_seed()?);
-    fs::create_dir_all(dir)?;
+    let poll = Poll::new()?;
+    let socket = bind(&poll, addr.parse()?)?;
+    println!("listening on {}", socket.local_addr()?);
+    let node = restore(name, socket.local_addr()?, dir)?;
+    let mut member = Member { node, dir, poll, sockets: vec![socket] };
+
+    let voters = Command::NameVoters(Voters::new(["a", "b", "c"]));
+    for command in [voters, Command::Join { seeds }, Command::Lock("job".into())] {
+        member.step(Event::Command(command))?;
+    }
+
+    let (sender, enter) = mpsc::channel();
+    thread::spawn(move || io::stdin().lines().next().map(|_| sender.send(())));
+    let mut events = Events::with_capacity(2);
+    let mut buffer = vec![0; 65_535];
+    let mut sleep = Some(Duration::ZERO);
+    while !matches!(member.node.phase(), Phase::Left | Phase::Ended) {
+        drop(member.poll.poll(&mut events, sleep)); // an interrupted sleep is harmless
+        if enter.try_recv().is_ok() {
+            member.step(Event::Command(Command::Unlock("job".into())))?;
+            member.step(Event::Command(Command::Leave { within: Duration::from_secs(5) }))?;
+        }
+
+        // Read before the tick, so that a late loop raises no false suspicion.
+        let is_drained = member.receive(&mut buffer)?;
+        member.step(Event::Tick)?;
+
+        // mio is edge-triggered, so sleep only if the sockets are empty.
+        sleep =
+            if is_drained { member.node.next_wake().map(|at| at.since(now())) } else { Some(Duration::ZERO) };
+    }
+    Ok(())
+}
+
+fn restore(name: &str, addr: SocketAddr, dir: &Path) -> Fallible<Node> {
+    let mut boot = Boot::new(NodeId::from_name(name), name, addr, wall_clock()?, random_seed()?);
     for &slot in Slot::ALL {
         let path = dir.join(slot.file_name());
         boot.restore_file(slot, path.try_exists()?.then(|| fs::read(&path)).transpose()?.as_deref())?;
@@ -37,62 +75,92 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut config = Config::local("demo");
     config.election.mode = ElectionMode::Lease;
     config.election.durable = true;
-    let mut node = Node::new(boot, config, now())?;
-
-    let voters = Command::NameVoters(Voters::new(["a", "b", "c"]));
-    for command in [voters, Command::Join { seeds }, Command::Lock("job".into())] {
-        step(&mut node, Event::Command(command), &socket, dir)?;
-    }
-
-    loop {
-        // Read before the tick, so that a late loop raises no false suspicion. The bound protects timers.
-        let mut is_drained = false;
-        for _ in 0..64 {
-            let received = socket.recv_from(&mut buffer);
-            is_drained = received.as_ref().is_err_and(|error| error.kind() == WouldBlock);
-            let Ok((len, from)) = received else { break };
-            step(&mut node, Event::Datagram { from, bytes: &buffer[..len] }, &socket, dir)?;
-        }
-        step(&mut node, Event::Tick, &socket, dir)?;
-
-        // mio is edge-triggered, so sleep only if the socket is empty. An interrupted sleep is harmless.
-        let sleep = node.next_wake().map(|at| at.since(now()));
-        drop(poll.poll(&mut events, if is_drained { sleep } else { Some(Duration::ZERO) }));
-    }
+    let extended = ExtendedConfig::default().with_persistent_voters(&config);
+    Ok(Node::new_extended(boot, config, extended, now())?)
 }
 
-/// Handles an event, and then the events that its actions require.
-fn step(node: &mut Node, event: Event<'_>, socket: &UdpSocket, dir: &Path) -> Result<(), Box<dyn Error>> {
-    let mut events = VecDeque::from([event]);
-    while let Some(event) = events.pop_front() {
-        for action in node.handle(event, now()) {
-            match action {
-                Action::Send { to, bytes } => drop(socket.send_to(&bytes, to)), // the node retransmits
-                Action::Store { slot, serial, bytes } => {
-                    store(dir, slot, &state_file::encode(node.id(), slot, &bytes))?;
-                    events.push_back(Event::Stored { slot, serial });
-                }
-                Action::Reseed => events.push_back(Event::Seed(random_seed()?)),
-                Action::Notify(notice) => events.extend(react(node, &notice).into_iter().map(Event::Command)),
-                Action::Answer(Err(rejected)) => eprintln!("rejected: {}", node.explain(&rejected)),
-                Action::Answer(Ok(_)) | Action::WakeAt(_) => {}
+impl Member<'_> {
+    /// Reads a bounded batch, which protects the timers. Returns whether the sockets are empty.
+    fn receive(&mut self, buffer: &mut [u8]) -> Fallible<bool> {
+        for _ in 0..64 {
+            let mut reads = self.sockets.iter().map(|socket| socket.recv_from(buffer));
+            match reads.find(|read| !read.as_ref().is_err_and(|error| error.kind() == WouldBlock)) {
+                Some(Ok((len, from))) => self.step(Event::Datagram { from, bytes: &buffer[..len] })?,
+                Some(Err(error)) => eprintln!("cannot receive: {error}"),
+                None => return Ok(true),
             }
         }
+        Ok(false)
     }
-    Ok(())
+
+    /// Handles an event, and then the events that its actions require.
+    fn step(&mut self, event: Event<'_>) -> Fallible {
+        let Self { node, dir, poll, sockets } = self;
+        let mut events = VecDeque::from([event]);
+        while let Some(event) = events.pop_front() {
+            for action in node.handle(event, now()) {
+                match action {
+                    Action::Send { to, bytes } => drop(sockets[0].send_to(&bytes, to)), // the node retransmits
+                    Action::Store { slot, serial, bytes } => {
+                        store(dir, slot, &state_file::encode(node.id(), slot, &bytes))?;
+                        events.push_back(Event::Stored { slot, serial });
+                    }
+                    Action::Reseed => events.push_back(Event::Seed(random_seed()?)),
+                    Action::Notify(notice) => {
+                        events.extend(react(node, &notice)?.into_iter().map(Event::Command))
+                    }
+                    Action::Answer(Err(rejected)) => eprintln!("rejected: {}", node.explain(&rejected)),
+                    Action::Answer(Ok(_)) | Action::WakeAt(_) => {}
+                }
+            }
+
+            for (to, bytes, reuse) in node.sends_anew() {
+                if !reuse || sockets.len() == 1 {
+                    sockets.truncate(1);
+                    sockets.push(bind(poll, (sockets[0].local_addr()?.ip(), 0).into())?);
+                }
+                drop(sockets[1].send_to(bytes, to));
+            }
+        }
+        Ok(())
+    }
 }
 
-/// The application. Real work would check `node.locks().token("job", now())` before each step.
-fn react(node: &Node, notice: &Notice<'_>) -> Vec<Command> {
+/// The application. It checks its token before the work, because a notice can arrive late.
+fn react(node: &Node, notice: &Notice<'_>) -> Fallible<Vec<Command>> {
     println!("{notice:?}; holder = {:?}", node.kv().get("holder").map(String::from_utf8_lossy));
-    let (Notice::Lock { state, .. }, Some(me)) = (notice, node.me()) else { return Vec::new() };
-    let write = Write::put("holder", &*me.name);
-    let message = Broadcast::new("job", &*me.name);
-    match state {
-        LockState::Held { .. } => vec![Command::Kv(vec![write]), Command::Broadcast(message)],
+    let (Notice::Lock { state, .. }, Some(me)) = (notice, node.me()) else { return Ok(Vec::new()) };
+
+    Ok(match state {
+        LockState::Held { .. } if node.locks().token("job", now()).is_some() => vec![
+            Command::SetWallClock { nanos: wall_clock()? }, // it orders KV writes, and may have been set
+            Command::Kv(vec![Write::put("holder", &*me.name)]),
+            Command::Broadcast(Broadcast::new("job", &*me.name)),
+        ],
         LockState::Lost { .. } => vec![Command::Lock("job".into())], // only after the work has stopped
-        LockState::Waiting { .. } | _ => Vec::new(),
-    }
+        LockState::Held { .. } | LockState::Waiting { .. } | _ => Vec::new(),
+    })
+}
+
+fn bind(poll: &Poll, addr: SocketAddr) -> io::Result<UdpSocket> {
+    let mut socket = UdpSocket::bind(addr)?;
+    poll.registry().register(&mut socket, Token(0), Interest::READABLE)?;
+    Ok(socket)
+}
+
+/// Locks the directory until the file is closed. Two processes would otherwise overwrite each other's votes.
+fn lock(dir: &Path) -> Fallible<fs::File> {
+    fs::create_dir_all(dir)?;
+    let file = fs::File::options().append(true).create(true).open(dir.join("lock"))?;
+    #[cfg(target_os = "linux")]
+    rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)
+        .map_err(|error| format!("the state directory is in use: {error}"))?;
+    file.set_len(0)?; // a driver's note about its last process is outdated from now on
+    Ok(file)
+}
+
+fn wall_clock() -> Fallible<u64> {
+    Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_nanos().try_into()?)
 }
 
 /// Replaces a file atomically and durably. A loop that must not block would do this in another thread.

@@ -1,7 +1,6 @@
 //! Utilities for all other modules: process indices, seeded randomness, the trace hash, and parsing and
 //! formatting of durations and process groups.
 
-mod exponential;
 mod hash;
 mod lookup;
 pub(crate) mod names;
@@ -13,6 +12,7 @@ pub use hash::TraceHash;
 pub use names::Index;
 pub use random::{MILLION, Random};
 
-pub(crate) use hash::{hash_bytes, mix};
+pub(crate) use bruit_core::app::mixing::{mix, scale};
+pub(crate) use hash::hash_bytes;
 pub(crate) use lookup::Lookup;
-pub(crate) use random::{Purpose, Streams, scale};
+pub(crate) use random::{Purpose, Streams};

@@ -35,6 +35,7 @@ mod leases;
 mod opinions;
 mod page;
 mod reach;
+mod registers;
 #[doc(hidden)]
 pub mod svg;
 #[cfg(test)]
@@ -60,6 +61,7 @@ use leases::Leases;
 pub(crate) use opinions::Opinion;
 use opinions::Opinions;
 use reach::Reach;
+use registers::Registers;
 pub use views::Views;
 
 /// The maximum number of members in a report.
@@ -82,6 +84,7 @@ struct Recording {
     faults: Faults,
     leases: Leases,
     holders: Holders,
+    registers: Registers,
     reach: Reach,
     /// The causal history that explains a failure.
     /// It is recorded only for runs with at most [`EXPLAINED_PROCESSES_MAX`] processes.
@@ -174,6 +177,7 @@ impl<P: Process> Check<Cluster<P>> for Report {
         recording.faults.observe(happening, cluster.now());
         recording.leases.observe(happening, cluster);
         recording.holders.observe(happening, cluster);
+        recording.registers.observe(happening, cluster.now());
         recording.reach.observe(happening, cluster);
         if cluster.len() <= EXPLAINED_PROCESSES_MAX {
             recording.story.observe(happening, cluster)?;

@@ -30,15 +30,18 @@
 //!     .run();
 //! ```
 
-mod app;
+mod backend;
 pub(crate) mod failure;
 mod final_states;
+mod fuzz;
 mod hints;
 mod hosted;
+mod nodes;
 pub(crate) mod options;
 mod progress;
 pub(crate) mod properties;
 pub(crate) mod run;
+mod summary;
 mod target;
 
 use core::fmt;
@@ -51,13 +54,14 @@ use bruit_core::{Config, ExtendedConfig};
 use crate::faults::Kind;
 use crate::kernel::{Check, Cluster, Happening, SharedState};
 
-pub use app::{App, Context};
+pub use bruit_core::app::{App, Context};
 pub use failure::Failure;
 pub use hosted::Hosted;
 use hosted::Workload;
 use options::{Options, intern};
 use properties::without_message;
 use run::Runner;
+pub use summary::{Situation, Summary};
 
 /// The default kinds of fault, which every distributed application encounters.
 pub const FAULTS: &[Kind] = &[
@@ -375,9 +379,10 @@ impl<A: App> Test<A> {
         self
     }
 
-    /// Sets the maximum time spent shrinking a failure; 30 s by default.
+    /// Limits the real time for shrinking a failure. The default limit is a million simulated events, so that a
+    /// failure shrinks to the same plan on every machine.
     pub fn shrink_for(mut self, limit: Duration) -> Self {
-        self.options.shrink_limit = limit;
+        self.options.shrink_limit = Some(limit);
         self
     }
 
@@ -389,6 +394,8 @@ impl<A: App> Test<A> {
     }
 
     /// Runs the test with all its seeds, on all cores. A slow test prints its progress.
+    ///
+    /// If `BRUIT_INPUT` names a file, the test runs [that input](Self::run_bytes) instead.
     ///
     /// # Panics
     /// Panics if a seed fails. The message describes the smallest failing run, and gives the command that
@@ -409,14 +416,59 @@ impl<A: App> Test<A> {
     /// Panics if `BRUIT_SEED` is set to anything other than a seed or a range of seeds, or if the
     /// [`extended_config`](Self::extended_config) is invalid.
     pub fn try_run(&self) -> Result<(), Box<Failure>> {
-        self.extended
-            .validate(&self.config)
-            .unwrap_or_else(|error| panic!("the configuration is invalid: {error}"));
+        let Some(path) = std::env::var_os("BRUIT_INPUT") else {
+            return self.try_run_with_summary().map(drop);
+        };
 
+        let data = std::fs::read(&path)
+            .unwrap_or_else(|error| panic!("BRUIT_INPUT: cannot read {}: {error}", path.display()));
+        self.try_run_bytes(&data)
+    }
+
+    /// Runs the seeds like [`try_run`](Self::try_run), and returns what a passing test has exercised.
+    ///
+    /// # Errors
+    /// Fails and panics like `try_run`.
+    pub fn try_run_with_summary(&self) -> Result<Summary, Box<Failure>> {
+        self.validate();
         if let Some(text) = self.options.unsupported_faults(&[&Kind::BASIC, DEPLOYMENT_FAULTS].concat()) {
             failure::warn(&text);
         }
         self.runner().try_run()
+    }
+
+    /// Runs the test once, with a fuzzer's input instead of a seed. This call is a whole fuzz target.
+    ///
+    /// The bytes choose the [faults](Self::faults), their timing, and the calls of the [workload](Self::workload). They
+    /// also decide what the workload draws from [`Context::random`], such as [raw payloads](crate::Random::bytes).
+    ///
+    /// The nodes boot only once on each thread. Each input gets copies of them, with new applications and new shared
+    /// state. [`App::start`] therefore finds a node that has joined, and the notices of the boot follow it. The cluster
+    /// has three members, unless `nodes` or `voters` require another size. `stress` and `aged` have no effect.
+    ///
+    /// # Panics
+    /// Panics with the timeline if the input fails.
+    #[doc(alias = "fuzz")]
+    #[track_caller]
+    pub fn run_bytes(&self, data: &[u8]) {
+        if let Err(failure) = self.try_run_bytes(data) {
+            panic!("{failure}");
+        }
+    }
+
+    /// Like [`run_bytes`](Self::run_bytes), but returns a failure instead of panicking.
+    ///
+    /// # Errors
+    /// Fails if the application panics or violates a property.
+    pub fn try_run_bytes(&self, data: &[u8]) -> Result<(), Box<Failure>> {
+        self.validate();
+        fuzz::run(self, data)
+    }
+
+    fn validate(&self) {
+        self.extended
+            .validate(&self.config)
+            .unwrap_or_else(|error| panic!("the configuration is invalid: {error}"));
     }
 
     fn runner(&self) -> Runner<'_, Hosted<A>> {

@@ -296,9 +296,10 @@ impl<S: 'static> Test<S> {
         self
     }
 
-    /// Sets the maximum real time spent shrinking a failure; 30 s by default.
+    /// Limits the real time for shrinking a failure. The default limit is a million simulated events, so that a
+    /// failure shrinks to the same plan on every machine.
     pub const fn shrink_for(mut self, limit: Duration) -> Self {
-        self.inner.options.shrink_limit = limit;
+        self.inner.options.shrink_limit = Some(limit);
         self
     }
 
@@ -372,6 +373,15 @@ impl<S: 'static> Test<S> {
     /// Panics if `BRUIT_SEED` is invalid, or if the test cannot inject one of its [faults](Self::faults).
     #[track_caller]
     pub fn try_run(&self) -> Result<(), Box<Failure>> {
+        self.try_run_with_summary().map(drop)
+    }
+
+    /// Like [`try_run`](Self::try_run), but also returns what a passing test has exercised.
+    ///
+    /// # Errors
+    /// Fails and panics like `try_run`.
+    #[track_caller]
+    pub fn try_run_with_summary(&self) -> Result<crate::testing::Summary, Box<Failure>> {
         self.inner.try_run()
     }
 }

@@ -117,6 +117,9 @@ pub enum ConfigError {
         /// The slot of the state.
         slot: Slot,
     },
+    /// A driver has used this state directory, and has not stopped cleanly. The registers are intact, but in a
+    /// write-ahead log that only the drivers read.
+    WriteAheadLog,
 }
 
 /// The reason why a [state file](crate::state_file) cannot be decoded.
@@ -205,6 +208,15 @@ impl fmt::Display for ConfigError {
             ),
             Self::NobodyId => write!(f, "node id 0 is reserved; choose a different id"),
             Self::Restored { slot } => write!(f, "the restored bytes of slot {slot:?} are not valid"),
+            Self::WriteAheadLog => f.write_str(
+                "unclean stop: the registers are intact, but in a driver's registers-log.wal; keep all files, and read \
+                 them with `bruit_driver::StateDir::restore`, or start and stop that driver once",
+            ),
+            Self::DamagedFile { slot, damage: Damage::OtherFormat } => write!(
+                f,
+                "the state file {} is intact, but has the format of a later release; upgrade this member",
+                slot.file_name()
+            ),
             // `life.slot` names the cluster, so the other files cannot be verified without it.
             Self::DamagedFile { slot: Slot::Life, damage } => write!(
                 f,
@@ -238,7 +250,7 @@ fn is_constant(limit: &str) -> bool {
 debug_with_message! {
     ConfigError:
     OutOfRange Exceeds Length InvalidTag GroupAddress NobodyId Restored DamagedFile OtherOwner OtherCluster
-    MissingLayer StateOfMissingLayer
+    MissingLayer StateOfMissingLayer WriteAheadLog
 }
 
 impl core::error::Error for ConfigError {}

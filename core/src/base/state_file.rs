@@ -3,7 +3,8 @@
 //! A node trusts the bytes that it restores, and replicates them to other members. Without a checksum, one
 //! flipped bit on one disk can change a value on all members. A custom event loop should therefore write
 //! [`encode`]d files, and load them with [`Boot::restore_file`]. bruit's drivers use the same format, so
-//! either can open a state directory of the other.
+//! either can open a state directory of the other. After the crash of a driver, the registers are in its
+//! write-ahead log, which only `bruit_driver::StateDir` reads.
 //!
 //! ```text
 //! "bruitslt"  format u16  slot u16  owner u64  length u32  content …  crc-32c u32      (little-endian)
@@ -76,6 +77,13 @@ pub fn decode(slot: Slot, file: &[u8]) -> Result<(NodeId, &[u8]), Damage> {
     Ok((NodeId(u64::from_le_bytes(owner)), content))
 }
 
+/// Returns whether a file is the marker that a driver leaves while a write-ahead log has the slot's content.
+fn is_wal_marker(slot: Slot, file: &[u8]) -> bool {
+    slot == Slot::RegistersLog
+        && decode(slot, file) == Err(Damage::OtherFormat)
+        && file[HEADER_BYTES..].starts_with(b"bruitwal")
+}
+
 /// Returns the number that identifies a slot in its file, starting at 1.
 fn slot_number(slot: Slot) -> u16 {
     let number = (1..).zip(Slot::ALL).find_map(|(number, known)| (*known == slot).then_some(number));
@@ -109,8 +117,13 @@ impl Boot {
     /// ```
     ///
     /// # Errors
-    /// Fails if the file is damaged, or if a member with a different id wrote it.
+    /// Fails if the file is damaged, if a member with a different id wrote it, or if its content is in a driver's
+    /// [write-ahead log](ConfigError::WriteAheadLog).
     pub fn restore_file(&mut self, slot: Slot, file: Option<&[u8]>) -> Result<(), ConfigError> {
+        if file.is_some_and(|file| is_wal_marker(slot, file)) {
+            return Err(ConfigError::WriteAheadLog);
+        }
+
         let decoded = file.map(|file| decode(slot, file)).transpose();
         let decoded = decoded.map_err(|damage| ConfigError::DamagedFile { slot, damage })?;
         if let Some((owner, _)) = decoded.filter(|(owner, _)| *owner != self.id) {

@@ -22,6 +22,7 @@
 //! | Choose members for a key (consistent hashing) | [`View::owners`], [`View::placement`] |
 //! | Encrypt traffic and rotate keys | [`Builder::keyring`], [`Bruit::rotate_keys`] |
 //! | Keep state across restarts | [`Builder::state_dir`] |
+//! | Run a member in your own event loop | [`Builder::host`], [`host::Host`], [`host::App`] |
 //! | Use another transport, or test without a network | [`Builder::socket`], [`MemoryNetwork`] |
 //! | Serve a readiness probe or metrics | [`Bruit::readiness`], [`Bruit::metrics`] |
 //! | Change the voters or recover the registers, from any member | [`Bruit::admin`] |
@@ -49,7 +50,7 @@ pub use bruit_udp::{
     Admin, Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, LiveViews, Lock, Member,
     Message, Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request, Responses,
     Shard, ShardSet, ShardTasks, Shards, Singleton, SingletonTask, TaskResult, Views, coordination, core,
-    data, diagnostics, errors, membership, messaging, settings, transport,
+    data, diagnostics, errors, host, membership, messaging, settings, transport,
 };
 
 /// The Tokio driver. Its API mirrors the blocking driver at the crate root.

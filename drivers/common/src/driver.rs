@@ -3,7 +3,7 @@
 //! An implementation keeps a [`Driver`] under a mutex. To handle an event, a thread locks the mutex, steps
 //! the node, unlocks, and then sends the resulting datagrams.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
@@ -106,6 +106,8 @@ pub struct Driver {
     /// calling `end` after the last disk write.
     pub(crate) defers_end: bool,
     readers: Readers,
+    /// The notices for the application of a host. None is dropped, because the host takes them after each input.
+    pub(crate) app_notices: Option<VecDeque<Notice<'static>>>,
     query_readers: QueryReaders,
     register_callers: RegisterCallers,
     request_callers: RequestCallers,
@@ -162,6 +164,7 @@ impl Driver {
             state: RunState::Running,
             defers_end: false,
             readers: Readers::default(),
+            app_notices: None,
             query_readers: QueryReaders::default(),
             register_callers: RegisterCallers::default(),
             request_callers: RequestCallers::default(),
@@ -237,6 +240,11 @@ impl Driver {
     #[must_use]
     pub fn unwritten_slots(&self) -> BTreeSet<Slot> {
         self.unwritten.slots()
+    }
+
+    #[cfg(feature = "udp")]
+    pub(crate) fn state_dir(&self) -> Option<Arc<StateDir>> {
+        self.store.as_ref()?.dir.clone()
     }
 
     /// Returns the node.
@@ -340,6 +348,9 @@ impl Driver {
         for action in out.iter().skip(first_action) {
             if let Some(simulator) = self.environment.simulator() {
                 simulator.on_action(&action);
+            }
+            if let (Some(notices), Action::Notify(notice)) = (&mut self.app_notices, &action) {
+                notices.push_back(notice.clone().into_owned());
             }
 
             match action {

@@ -21,6 +21,7 @@
 //! | [`Sources`] | periodically resolves host names and reloads the peers file |
 //! | [`Journal`] | records events and a hash of the actions, for [`replay`](journal::replay) |
 //! | `overlay` (feature `overlay`) | overrides individual settings of a preset from text |
+//! | `host` (feature `udp`) | a complete member with its application, for any event loop |
 //! | `udp` (feature `udp`) | sockets, multicast and the handle's methods: a UDP driver minus its event loop |
 //!
 //! This crate contains no protocol logic. Without the `udp` feature it opens no sockets.
@@ -34,6 +35,8 @@ mod driver;
 mod error;
 #[cfg(feature = "udp")]
 mod handle;
+#[cfg(feature = "udp")]
+pub mod host;
 mod monitoring;
 #[doc(hidden)]
 pub mod options;

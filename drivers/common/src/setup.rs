@@ -22,7 +22,7 @@ use crate::driver::{Settings, Started};
 use crate::error::StartError;
 use crate::handle::shared::{Shared, WakeUp};
 use crate::handle::stats::Status;
-use crate::options::{Spelling, full_bind_address};
+use crate::options::{DEFAULT_PORT, Spelling, full_bind_address};
 use crate::platform::runtime::{Runtime, Socket, look_up as look_up_in};
 use crate::setup::env_choices::EnvChoices;
 use crate::socket::multicast::Multicast;
@@ -61,6 +61,18 @@ impl NodeSetup {
     #[must_use]
     pub fn bind_address(&self) -> Option<String> {
         full_bind_address(&self.bind, self.multicast.map(|multicast| multicast.group))
+    }
+
+    /// Resolves the address that the event loop of a host should bind.
+    ///
+    /// # Errors
+    /// The address is not `host:port`, or the host does not exist.
+    pub fn resolve_bind_address(&self) -> Result<SocketAddr, StartError> {
+        let Some(addr) = self.bind_address() else { return Ok(([0, 0, 0, 0], DEFAULT_PORT).into()) };
+
+        let first = look_up(addr.trim())
+            .and_then(|found| found.into_iter().next().ok_or(io::ErrorKind::NotFound.into()));
+        first.map_err(|source| StartError::Address { addr, source })
     }
 
     /// Returns the seeds through which `connect` joins, including the multicast group.
@@ -171,7 +183,7 @@ impl NodeSetup {
 pub struct Opened {
     socket: NodeSocket,
     receivers: Vec<UdpSocket>,
-    started: Started,
+    pub(crate) started: Started,
     peers_file: Option<PathBuf>,
     /// The keys, and the file that they came from.
     keys: Option<(Option<KeyFile>, Keyring)>,

@@ -3,10 +3,11 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use bruit_core::Config;
+use bruit_driver::host::{App, Host};
 use bruit_driver::options::DEFAULT_PORT;
 use bruit_driver::udp::{JOIN_WAIT, NodeSetup, Opened, Topic, Turn, accept_runs, has_started, start_result};
 use bruit_driver::{Keys, Notices, Socket, StartError};
@@ -155,6 +156,48 @@ impl Builder {
         let opened = self.setup.open_on_port(port)?;
         let opened = opened.with_keys(self.keys)?.with_new_cluster(self.new_cluster)?;
         run(opened.try_with_voters(self.voters)?.with_gso(self.gso), None)
+    }
+}
+
+/// # Your own event loop
+impl Builder {
+    /// Returns the address that the loop of a [`host`](Self::host) should bind: that of [`bind`](Self::bind) or
+    /// `BRUIT_BIND`, or else `0.0.0.0:7946`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the address is not `host:port`, or cannot be resolved.
+    pub fn bind_addr(&self) -> Result<SocketAddr, StartError> {
+        self.setup.resolve_bind_address()
+    }
+
+    /// Starts a member that runs `app` in your own event loop, and joins through the [`seeds`](Self::seeds).
+    ///
+    /// `local` is the address of the loop's socket. Other threads call `waker` to end the loop's current or next sleep.
+    /// It must neither block nor use the host. This call waits for the disk, but not for the network.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a setting or a seed is invalid, or if a directory is unusable. The loop owns the transport, so a
+    /// [`socket`](Self::socket) or a [`multicast`](Self::multicast) group is an error too.
+    #[doc(alias = "sans-IO", alias = "embed", alias = "mio")]
+    pub fn host<A: App>(
+        self,
+        app: A,
+        local: SocketAddr,
+        waker: impl Fn() + Send + Sync + 'static,
+    ) -> Result<Host<A>, StartError> {
+        if self.socket.is_some() {
+            let source =
+                io::Error::other("the event loop of a host sends its datagrams; remove `Builder::socket`");
+            return Err(StartError::system("use the socket", source));
+        }
+        self.setup.check_voters(self.voters.as_deref())?;
+
+        let finish = |opened: Opened| {
+            opened.with_keys(self.keys)?.with_new_cluster(self.new_cluster)?.try_with_voters(self.voters)
+        };
+        Host::start(self.setup, finish, app, local, Box::new(waker))
     }
 }
 

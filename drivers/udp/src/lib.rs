@@ -45,6 +45,7 @@
 //! members treat the node as crashed.
 //!
 //! [`Builder::socket`] replaces UDP with your own transport, or with a [`MemoryNetwork`] in tests.
+//! [`Builder::host`] runs the member in your own event loop.
 //!
 //! The driver contains no protocol logic. It adds DNS resolution and a peers file (both refreshed while the
 //! node runs), a state directory, a journal and counters of operating system errors.
@@ -66,6 +67,8 @@ mod views;
 mod wake;
 
 pub use admin::Admin;
+#[doc(inline)]
+pub use bruit_driver::host;
 pub use bruit_driver::{Messages, Notices, Responses};
 pub use builder::Builder;
 pub use follow::{Follow, KvWatch};

@@ -6,20 +6,7 @@
 
 use bruit_core::Time;
 
-const K0: u64 = 0x9e37_79b9_7f4a_7c15;
-const K1: u64 = 0xd6e8_feb8_6659_fd93;
-
-#[expect(clippy::cast_possible_truncation, reason = "folds the two halves of a double word")]
-const fn fold(a: u64, b: u64) -> u64 {
-    let wide = a as u128 * b as u128;
-    (wide as u64) ^ (wide >> 64) as u64
-}
-
-/// Hashes two words to one.
-#[must_use]
-pub(crate) const fn mix(a: u64, b: u64) -> u64 {
-    fold(fold(a ^ K0, b ^ K1) ^ K1, K0)
-}
+use bruit_core::app::mixing::{K0, K1, fold, mix};
 
 /// The hash of a byte string.
 #[must_use]

@@ -3,7 +3,9 @@
 use core::hash::{BuildHasherDefault, Hash, Hasher};
 use std::collections::HashMap;
 
-use super::hash::{hash_bytes, mix};
+use bruit_core::app::mixing::mix;
+
+use super::hash::hash_bytes;
 
 /// A hash map that offers look-up and insertion, and no iteration.
 #[derive(Clone, Debug)]

@@ -1,46 +1,9 @@
 //! Process indices and their syntax in scenarios and plans: `"n5"` for one process, and `"n1..n16, n20"` for
 //! a group. Ranges are inclusive.
 
-use core::fmt;
-
+pub use bruit_core::app::Index;
 use serde::de::Error;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-/// Identifies a process in a run.
-///
-/// Processes are numbered from 0 in spawn order, and keep their index when they restart. An index is
-/// displayed as the default `NodeId` of its process, so index 0 is `n1`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Index(pub u32);
-
-impl Index {
-    /// Returns the index as a slice position.
-    #[must_use]
-    pub const fn get(self) -> usize {
-        self.0 as usize
-    }
-
-    /// Creates an index from a slice position.
-    ///
-    /// # Panics
-    /// Panics if the position is 2³² or more.
-    #[must_use]
-    pub fn new(position: usize) -> Self {
-        Self(u32::try_from(position).expect("fewer than 2^32 processes"))
-    }
-}
-
-impl fmt::Display for Index {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "n{}", u64::from(self.0) + 1)
-    }
-}
-
-/// Parses a process name such as `n5`.
-pub(crate) fn parse(text: &str) -> Option<Index> {
-    let number: u32 = text.trim().strip_prefix('n')?.parse().ok()?;
-    number.checked_sub(1).map(Index)
-}
+use serde::{Deserialize, Deserializer, Serializer};
 
 /// The highest process number that the parser accepts in a group such as `n1..n16`. Without this limit, a
 /// typo in a range could exhaust memory.
@@ -51,8 +14,8 @@ pub(crate) fn parse_group(text: &str) -> Option<Vec<Index>> {
     let mut group = Vec::new();
     for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
         let (first, last) = part.split_once("..").unwrap_or((part, part));
-        let first = parse(first)?;
-        let last = parse(last)?;
+        let first = Index::parse(first)?;
+        let last = Index::parse(last)?;
         if last.0 >= GROUP_MAX {
             return None;
         }
@@ -72,21 +35,6 @@ pub(crate) fn print_group(group: &[Index]) -> String {
         rest = &rest[run..];
     }
     parts.join(", ")
-}
-
-impl Serialize for Index {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
-
-impl<'de> Deserialize<'de> for Index {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        parse(&text).ok_or_else(|| {
-            D::Error::custom(format!("`{text}` is not a process; use a name such as `n1` or `n2`"))
-        })
-    }
 }
 
 fn parse_group_or_error<E: Error>(text: &str) -> Result<Vec<Index>, E> {

@@ -3,11 +3,7 @@
 //!
 //! Streams are independent, so adding a node, a check or a trace line does not change any other stream.
 
-use rand_chacha::ChaCha8Rng;
-use rand_core::{Rng as _, SeedableRng};
-
-use super::exponential::exponential;
-use super::hash::mix;
+pub use bruit_core::app::Random;
 
 /// The denominator of all probabilities, which the simulator expresses in parts per million.
 pub const MILLION: u32 = 1_000_000;
@@ -41,78 +37,10 @@ pub(crate) enum Purpose {
     Requests = 900_002,
 }
 
-/// A deterministic stream of random numbers.
-#[derive(Clone, Debug)]
-pub struct Random(ChaCha8Rng);
-
-impl Random {
-    /// Creates a stream from a seed, a purpose and a number. Each combination gives an independent stream.
-    /// The purpose identifies what the stream is used for, and the number can be a node index or a round.
-    ///
-    /// The simulator reserves the purposes 1 to 20, and 900,000 and above.
-    #[must_use]
-    pub fn new(seed: u64, purpose: u64, number: u64) -> Self {
-        let mut key = [0; 32];
-        for (lane, chunk) in (0_u64..).zip(key.chunks_exact_mut(8)) {
-            chunk.copy_from_slice(&mix(mix(seed, purpose), mix(number, lane)).to_le_bytes());
-        }
-        Self(ChaCha8Rng::from_seed(key))
+impl From<Purpose> for u64 {
+    fn from(purpose: Purpose) -> Self {
+        purpose as Self
     }
-
-    pub(crate) fn of(seed: u64, purpose: Purpose, number: u64) -> Self {
-        Self::new(seed, purpose as u64, number)
-    }
-
-    /// Returns the next 64 random bits.
-    pub fn next_u64(&mut self) -> u64 {
-        self.0.next_u64()
-    }
-
-    /// Returns a number below `bound`, or zero if `bound` is zero.
-    pub fn below(&mut self, bound: u64) -> u64 {
-        scale(self.next_u64(), bound)
-    }
-
-    /// Returns a position in a sequence of `len` items, or zero if the sequence is empty.
-    pub fn position(&mut self, len: usize) -> usize {
-        usize::try_from(self.below(len as u64)).expect("the value is less than a usize")
-    }
-
-    /// Returns true with a probability of `ppm` parts per million.
-    pub fn chance(&mut self, ppm: u32) -> bool {
-        self.below(MILLION.into()) < ppm.into()
-    }
-
-    /// Returns a number in the range `low..=high`.
-    pub fn between(&mut self, low: u64, high: u64) -> u64 {
-        low + self.below((high - low).saturating_add(1))
-    }
-
-    /// Samples an exponential distribution with this mean.
-    pub fn exponential(&mut self, mean: u64) -> u64 {
-        exponential(self.next_u64(), mean)
-    }
-
-    /// Shuffles the items (Fisher and Yates).
-    pub fn shuffle<T>(&mut self, items: &mut [T]) {
-        for last in (1..items.len()).rev() {
-            items.swap(last, self.position(last + 1));
-        }
-    }
-
-    /// Returns 32 random bytes to seed a node's generator.
-    pub fn seed(&mut self) -> [u8; 32] {
-        let mut seed = [0; 32];
-        for chunk in seed.chunks_exact_mut(8) {
-            chunk.copy_from_slice(&self.next_u64().to_le_bytes());
-        }
-        seed
-    }
-}
-
-/// Scales 64 random bits to a number below `bound`: `bits / 2^64 * bound`, rounded down.
-pub(crate) const fn scale(bits: u64, bound: u64) -> u64 {
-    ((bits as u128 * bound as u128) >> 64) as u64
 }
 
 /// One stream of random numbers per node, created on first use. All these streams have the same `Purpose`.

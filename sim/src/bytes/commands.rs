@@ -184,6 +184,9 @@ fn release_shard(arguments: &mut Arguments<'_>, node: &Node) -> Command {
 }
 
 #[cfg(test)]
+mod app_tests;
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -138,6 +138,8 @@ pub(crate) fn line(event: &Happening<'_>, detail: Detail) -> Option<Entry> {
         Happening::Command { node, command } if detail >= Detail::Notices => {
             entry(*node, "command", format!("receives command: {}", describe_command(command)))
         }
+        Happening::RegisterRequested { node, request } => (detail >= Detail::Notices)
+            .then(|| (Some(*node), "command", format!("submits {}", describe_register_request(request)))),
         Happening::Answered { node, answer } if detail >= Detail::Notices => {
             entry(*node, "answer", format!("returns {answer:?}"))
         }
@@ -254,8 +256,12 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
         Notice::RequestTaken(request) => {
             (detail >= Detail::Notices).then(|| format!("takes request {}", request.id))
         }
-        Notice::RequestEnded { id, result } => (detail >= Detail::Notices)
-            .then(|| format!("completes request {id}: {:?}", result.as_ref().map(Vec::len))),
+        Notice::RequestEnded { id, result } => (detail >= Detail::Notices).then(|| match result {
+            Ok(response) => {
+                format!("receives the response{} to request {id}", describe_payload("", response))
+            }
+            Err(failure) => format!("has no response to request {id}: {failure:?}"),
+        }),
         Notice::Administered { id, result } => (detail >= Detail::Notices).then(|| match result {
             Ok(_) => format!("completes administrative request {id}"),
             Err(error) => format!("fails administrative request {id}: {error}"),
@@ -279,7 +285,7 @@ pub(crate) fn describe_payload(topic: &str, payload: &[u8]) -> String {
     }
 }
 
-pub(super) fn describe_register_request(request: &RegisterRequest) -> String {
+pub(crate) fn describe_register_request(request: &RegisterRequest) -> String {
     let key = &request.key;
     let action = match &request.op {
         RegisterOp::Put(value) => format!("put {key:?}{}", describe_payload("", value)),
@@ -297,7 +303,7 @@ pub(super) fn describe_register_request(request: &RegisterRequest) -> String {
     format!("register {action}{condition}{fence}")
 }
 
-fn describe_register_result(result: &Result<RegisterResponse, RegisterError>) -> String {
+pub(crate) fn describe_register_result(result: &Result<RegisterResponse, RegisterError>) -> String {
     match result {
         Ok(RegisterResponse::Value(Some(register))) => {
             format!("value{} at {}", describe_payload("", &register.value), register.version)

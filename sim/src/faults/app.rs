@@ -15,7 +15,7 @@ use crate::network::NetworkConfig;
 use crate::process::Epochs;
 
 /// The kinds of fault that need a third process.
-const FAULTS_NEEDING_THREE_NODES: [Kind; 6] =
+pub(super) const FAULTS_NEEDING_THREE_NODES: [Kind; 6] =
     [Kind::Split, Kind::Isolation, Kind::OneWay, Kind::Bridge, Kind::Flapping, Kind::Gray];
 
 /// The probability of each kind of fault, in parts per million.
@@ -70,15 +70,19 @@ pub(crate) fn generate(seed: u64, nodes: &RangeInclusive<u32>, faults: &[Kind], 
     }
 }
 
-/// Adapts a plan to a service that holds locks or shards.
-#[cfg(feature = "tokio")]
-pub(crate) fn adapt_to_locks(plan: &mut Plan) {
-    // Limit the drift, because locks are exclusive only while no clock drifts by more than 1%.
+/// Limits the drift, because locks are exclusive only while no clock drifts by more than 1%.
+pub(crate) fn limit_drift(plan: &mut Plan) {
     for act in &mut plan.acts {
         if let Op::ClockRate { ppm, .. } = &mut act.op {
             *ppm /= 2;
         }
     }
+}
+
+/// Adapts a plan to a service that holds locks or shards.
+#[cfg(feature = "tokio")]
+pub(crate) fn adapt_to_locks(plan: &mut Plan) {
+    limit_drift(plan);
 
     // Most plans have so many partitions that no majority lasts long enough to move a lock. Half of the plans
     // therefore keep only their first partition.

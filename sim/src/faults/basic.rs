@@ -236,7 +236,7 @@ impl PlanBuilder {
         }
     }
 
-    fn add_partition(&mut self, kind: Kind) {
+    pub(super) fn add_partition(&mut self, kind: Kind) {
         // Leave at least two processes outside the group: `Kind::Bridge` needs one for the opposite side, and
         // one that reaches both sides. The partition lasts long enough to block at least one datagram.
         let mut group = self.random_group();

@@ -4,6 +4,7 @@ use core::fmt;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use bruit_core::registers::RegisterRequest;
 use bruit_core::{Answer, Command, NodeId, Notice, Rejected, Slot, Time};
 
 use crate::base::Index;
@@ -249,6 +250,13 @@ pub enum Happening<'a> {
         node: Index,
         /// Whether the process was killed, because it did not exit within the grace period of a shutdown.
         was_killed: bool,
+    },
+    /// An [`App`](crate::App) has submitted a register request. An [`Answered`](Self::Answered) event follows.
+    RegisterRequested {
+        /// The process of the application.
+        node: Index,
+        /// The request.
+        request: &'a RegisterRequest,
     },
 }
 

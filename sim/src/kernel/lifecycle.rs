@@ -57,6 +57,7 @@ impl<P: Process> Sim<P> {
             next_wake: Time::MAX,
             clock,
             tick_delay_max: Duration::ZERO,
+            repeated_ticks: (Time::ZERO, 0),
             address: self.cluster.addresses.assign(index),
             scheduled_event_count: 0,
             boots: 0,
@@ -106,6 +107,11 @@ impl<P: Process> Sim<P> {
 
         self.load_initial_keys(index);
         self.input(index, 4, Input::Start)
+    }
+
+    /// Gives every process [`Input::Start`] again, after a [fork](Self::fork) has replaced the applications.
+    pub(crate) fn start_applications(&mut self) -> Result<(), Violation> {
+        self.cluster.indices().try_for_each(|index| self.input(index, 4, Input::Start))
     }
 
     /// Builds the boot information that a driver would provide, including the epoch and fresh randomness.

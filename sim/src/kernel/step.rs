@@ -17,6 +17,9 @@ use crate::process::{Input, Io, Process, Status};
 /// The retry interval for a failed file write.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The maximum number of ticks that a process may request at one instant.
+const REPEATED_TICKS_MAX: u32 = 10_000;
+
 impl<P: Process> Sim<P> {
     /// Processes the next queued event that is due at or before `until`. Returns false if there is none.
     ///
@@ -79,12 +82,34 @@ impl<P: Process> Sim<P> {
 
     pub(super) fn tick(&mut self, index: Index) -> Result<(), Violation> {
         self.observe(&Happening::Ticked { node: index })?;
+        self.engine.has_node_ticked = false;
         self.input(index, 3, Input::Tick)?;
 
-        // Requesting another tick at the same instant would loop forever (rule G3).
         if self.cluster.entries[index.get()].host.next_wake <= self.cluster.now {
-            let text = "the process requests another tick immediately after a tick";
-            return Err(Violation::new("wake", self.cluster.now, text).at_node(index));
+            self.check_repeated_tick(index)?;
+        }
+        Ok(())
+    }
+
+    /// Checks a process that requests another tick at the same instant. A node's own tick must not do so (rule G3),
+    /// but a command that the application passes afterwards may.
+    fn check_repeated_tick(&mut self, index: Index) -> Result<(), Violation> {
+        let now = self.cluster.now;
+        let node_wake = self.cluster.node(index).and_then(bruit_core::Node::next_wake);
+        if self.engine.has_node_ticked && node_wake.is_some_and(|wake| wake <= self.cluster.local_now(index))
+        {
+            let text = "the node requests another tick immediately after a tick";
+            return Err(Violation::new("wake", now, text).at_node(index));
+        }
+
+        let (at, count) = &mut self.cluster.entries[index.get()].host.repeated_ticks;
+        *count = if *at == now { *count + 1 } else { 1 };
+        *at = now;
+        if *count > REPEATED_TICKS_MAX {
+            let text = format!(
+                "busy loop: the process requests {REPEATED_TICKS_MAX} ticks at one instant; add a delay"
+            );
+            return Err(Violation::new("wake", now, text).at_node(index));
         }
         Ok(())
     }
@@ -350,6 +375,9 @@ impl<P: Process> Sim<P> {
             }
             Output::Answered(answer) => self.observe(&Happening::Answered { node, answer }),
             Output::Notice(notice) => self.observe(&Happening::Notice { node, notice }),
+            Output::RegisterRequested(request) => {
+                self.observe(&Happening::RegisterRequested { node, request })
+            }
             Output::Noted(text) => self.observe(&Happening::Noted { node, text }),
             Output::Storing { slot, serial } => {
                 self.observe(&Happening::Storing { node, slot: *slot, serial: *serial })

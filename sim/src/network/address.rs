@@ -5,12 +5,7 @@ use core::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 
 use crate::base::Index;
 
-/// A port of a process. Like a UDP port, it separates kinds of datagrams.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Port(pub u16);
-
-/// The port of the node. An application may use any other port for its own datagrams.
-pub const BRUIT_PORT: Port = Port(0);
+pub use bruit_core::app::{BRUIT_PORT, Port};
 
 /// The number that identifies a simulated IP address. It forms the lower 24 bits of the address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,7 +7,7 @@ use core::time::Duration;
 use bruit_core::{Command, Write};
 
 use crate::base::Index;
-use crate::base::names::{parse, parse_group, print_group};
+use crate::base::names::{parse_group, print_group};
 use crate::kernel::{Memory, Op};
 use crate::network::{InFlight, Partition};
 
@@ -112,7 +112,8 @@ impl FromStr for Click {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let node = |text: &str| parse(text).ok_or_else(|| format!("`{text}` is not a member such as `n4`"));
+        let node =
+            |text: &str| Index::parse(text).ok_or_else(|| format!("`{text}` is not a member such as `n4`"));
         let group = |text: &str| {
             let group = parse_group(text).filter(|group| !group.is_empty());
             group.ok_or_else(|| format!("`{text}` is not a group such as `n1..n4,n7`"))

@@ -7,7 +7,6 @@ use core::time::Duration;
 
 use super::CLICK_DELAY;
 use super::address::{Address, Click};
-use crate::base::names::parse;
 use crate::base::{Index, span};
 use crate::faults::{Act, DELAY, Field, Plan, Preset, Setting};
 use crate::kernel::Op;
@@ -85,7 +84,8 @@ impl FromStr for Action {
         let Some(rest) = text.strip_prefix("weight:") else {
             return if text == "join" { Ok(Self::Join) } else { text.parse().map(Self::Click) };
         };
-        let action = rest.split_once(':').and_then(|(node, weight)| parse(node).zip(weight.parse().ok()));
+        let action =
+            rest.split_once(':').and_then(|(node, weight)| Index::parse(node).zip(weight.parse().ok()));
         let action = action.map(|(node, weight)| Self::Weight(node, weight));
         action.ok_or_else(|| format!("`{text}` needs a member and a weight up to 65535, such as weight:n4:0"))
     }

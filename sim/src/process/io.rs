@@ -208,6 +208,7 @@ impl Io<'_> {
     /// node, which must behave identically.
     fn handle(&mut self, node: &mut Node, event: Event<'_>, now: Time, out: &mut Outbox) {
         self.engine.events += 1;
+        self.engine.has_node_ticked = matches!(event, Event::Tick);
         if self.engine.determinism_check_interval > 0
             && self.engine.events.is_multiple_of(self.engine.determinism_check_interval)
         {

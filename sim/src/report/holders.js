@@ -1,4 +1,4 @@
-// Locks and shards: one track each below the members, with a bar for every hold.
+// Locks and shards: one track each below the members, with a bar for every hold. Register requests have two tracks.
 
 const TRACK = 16, SECTION_TITLE = 24, SECTION_MAX = 520, LISTED_MAX = 12;
 
@@ -29,20 +29,33 @@ function makeSection(title, tracks) {
   return { title: `${title}, sorted by holder`, tracks, high };
 }
 
-/** One section for all locks, and one for each shard set. */
+/** Returns the track of the register requests that have succeeded, or that of all others. */
+function registerTrack(succeeded) {
+  const calls = run.registers.filter((call) => call.succeeded === succeeded);
+  return {
+    label: succeeded ? "succeeded" : "failed or open",
+    title: succeeded ? "successful register requests" : "failed or open register requests",
+    hasRequests: true,
+    holds: calls.map((call) => ({ ...call, until: call.until ?? Infinity })).sort((one, other) => one.from - other.from),
+  };
+}
+
+/** One section for all locks, one for each shard set, and one for the registers. */
 const sections = (() => {
   const locks = run.holders.groups.filter((group) => !group.shards).flatMap(tracksOf);
   const sets = run.holders.groups.filter((group) => group.shards);
   return [
     ...(locks.length ? [makeSection(`Locks (${locks.length})`, locks)] : []),
     ...sets.map((set) => makeSection(`Shards of "${clip(set.name, 40)}" (${set.shards})`, tracksOf(set))),
+    ...(run.registers.length ? [makeSection("Latest register requests", [true, false].map(registerTrack))] : []),
   ];
 })();
 const tracks = sections.flatMap((section) => section.tracks);
+const exclusiveTracks = tracks.filter((track) => !track.hasRequests);
 const holds = tracks.flatMap((track) => track.holds);
 
 /** The periods in which a track had several holders. */
-const overlaps = tracks.flatMap((track) => {
+const overlaps = exclusiveTracks.flatMap((track) => {
   const found = [];
   let heldUntil = 0;
   for (const { from, until } of track.holds) {
@@ -129,7 +142,7 @@ function paintTrackLabels(track) {
 
 /** Lists what a member holds at a time. Each entry selects its track. */
 function tellHoldings(member, at) {
-  const held = tracks.filter((track) => holdsAt(track, at).some((hold) => hold.member === member));
+  const held = exclusiveTracks.filter((track) => holdsAt(track, at).some((hold) => hold.member === member));
   if (!held.length) return;
 
   html(detail, "h3", `Its locks and shards (${held.length})`);
@@ -147,13 +160,13 @@ function tellTrack() {
   detail.replaceChildren();
   html(detail, "h2", `${track.title} at ${clock(at, 1e6)}`);
   const holders = current.map((hold) => label(hold.member)).join(" and ");
-  html(detail, "p", holders ? `Held by ${holders}.` : "No holder is recorded.");
+  if (!track.hasRequests) html(detail, "p", holders ? `Held by ${holders}.` : "No holder is recorded.");
 
   const next = first(track.holds.length, (i) => track.holds[i].from > at);
   const list = html(detail, "ul");
   for (const hold of track.holds.slice(Math.max(next - LISTED_MAX, 0), next + LISTED_MAX)) {
     const until = hold.until === Infinity ? "the end" : clock(hold.until, 1e6);
-    const row = item(list, hold.from, `to ${until}: ${label(hold.member)}, token ${hold.token}`);
+    const row = item(list, hold.from, `to ${until}: ${label(hold.member)}, ${hold.text ?? `token ${hold.token}`}`);
     row.classList.toggle("here", current.includes(hold));
   }
 }

@@ -65,6 +65,7 @@ struct Data<'a> {
     /// The member, token, start time and end time of each lease.
     leases: Vec<(u32, u64, u64, u64)>,
     holders: HoldersData,
+    registers: Vec<super::registers::CallData>,
     /// The time of each connectivity change, and each member's side of the partition afterwards.
     sides: Vec<(u64, &'a [usize])>,
     /// The time, member and text of each event. The member is -1 for a cluster-wide event.
@@ -227,6 +228,7 @@ fn data<'a>(recording: &'a Recording, about: &'a About, concerned: &[Index], wro
         faults: faults.collect(),
         leases: leases.collect(),
         holders: recording.holders.data(),
+        registers: recording.registers.data(),
         sides: sides(recording),
         events: events(recording),
         opinions: opinions(recording, concerned, members),

@@ -6,11 +6,13 @@ use core::ops::Deref;
 use core::time::Duration;
 use std::sync::Arc;
 
-use bruit_core::{Event, Node, Phase, Time};
+use bruit_core::app::{App, Context, NodeSlot};
+use bruit_core::{Event, Node, Notice, Phase, Time};
 
-use super::app::{App, Context};
+use super::backend::SimBackend;
 use crate::base::{Index, Purpose, Random};
 use crate::faults::app::FILLER_TOPIC;
+use crate::faults::fuzzed::Scripts;
 use crate::kernel::Cluster;
 use crate::process::{Input, Io, NodeOutputs, Process};
 
@@ -26,7 +28,7 @@ pub(super) type Workload<A> = Arc<dyn Fn(&mut A, &mut Context<'_>) + Send + Sync
 /// A [`Process`] that combines an application with its node. `Hosted` dereferences to the application.
 pub struct Hosted<A> {
     app: A,
-    node: Node,
+    node: NodeSlot,
     outputs: NodeOutputs,
     /// The deadline of the application's timer.
     wake: Option<Time>,
@@ -34,6 +36,7 @@ pub struct Hosted<A> {
     /// a busy loop.
     wake_count: (Time, u32),
     workload: Option<Workload<A>>,
+    scripts: Arc<Scripts>,
 }
 
 impl<A> Hosted<A> {
@@ -41,16 +44,27 @@ impl<A> Hosted<A> {
     pub fn new(app: A, node: Node) -> Self {
         Self {
             app,
-            node,
+            node: Some(Box::new(node)),
             outputs: NodeOutputs::default(),
             wake: None,
             wake_count: (Time::ZERO, 0),
             workload: None,
+            scripts: Arc::default(),
         }
     }
 
-    pub(super) fn with(self, workload: Option<Workload<A>>) -> Self {
-        Self { workload, ..self }
+    pub(super) fn with(self, workload: Option<Workload<A>>, scripts: Arc<Scripts>) -> Self {
+        Self { workload, scripts, ..self }
+    }
+
+    /// Queues the notices that the node has emitted before this application existed.
+    pub(super) fn with_notices(mut self, notices: &[Notice<'static>]) -> Self {
+        self.outputs.notices.extend(notices.iter().cloned());
+        self
+    }
+
+    fn drive(&mut self, event: Event<'_>, now: Time, io: &mut Io<'_>) {
+        SimBackend { io: io.reborrow(), now, outputs: &mut self.outputs }.drive(&mut self.node, event);
     }
 }
 
@@ -72,15 +86,17 @@ impl<A: App> Hosted<A> {
     /// Calls the application, and then delivers the node's pending notices to it.
     fn call(&mut self, now: Time, io: &mut Io<'_>, f: impl FnOnce(&mut A, &mut Context<'_>)) {
         let Self { app, node, outputs, wake, .. } = self;
-        let mut cx = Context { node, io: io.reborrow(), now, outputs, wake };
+        let index = io.me();
+        let mut backend = SimBackend { io: io.reborrow(), now, outputs };
+        let mut cx = Context::new(node, &mut backend, index, now, wake);
         f(app, &mut cx);
-        while let Some(notice) = cx.outputs.notices.pop_front() {
-            if !matches!(&notice, bruit_core::Notice::Delivered { topic, .. } if topic == FILLER_TOPIC) {
+        while let Some(notice) = cx.next_notice() {
+            if !matches!(&notice, Notice::Delivered { topic, .. } if topic == FILLER_TOPIC) {
                 app.notice(notice, &mut cx);
             }
         }
 
-        let has_left = matches!(self.node.phase(), Phase::Idle | Phase::Left | Phase::Ended);
+        let has_left = matches!(cx.node().phase(), Phase::Idle | Phase::Left | Phase::Ended);
         if has_left && io.host.shutdown.is_some() && !io.is_writing() {
             io.exit();
         }
@@ -100,7 +116,7 @@ impl<A: App> Hosted<A> {
     }
 
     fn tick(&mut self, now: Time, io: &mut Io<'_>) {
-        io.drive_collecting(&mut self.node, Event::Tick, now, Some(&mut self.outputs));
+        self.drive(Event::Tick, now, io);
         if self.wake.is_none_or(|wake| wake > now) {
             return self.call(now, io, |_, _| {});
         }
@@ -121,18 +137,18 @@ impl<A: App> Process for Hosted<A> {
             }
             Input::Datagram { .. } | Input::Command(_) | Input::Stored { .. } => {
                 let event = input.into_event().expect("these inputs are events of the node");
-                io.drive_collecting(&mut self.node, event, now, Some(&mut self.outputs));
+                self.drive(event, now, io);
                 self.call(now, io, |_, _| {});
             }
         }
     }
 
     fn next_wake(&self) -> Option<Time> {
-        self.node.next_wake().into_iter().chain(self.wake).min()
+        self.node.as_ref()?.next_wake().into_iter().chain(self.wake).min()
     }
 
     fn node(&self) -> Option<&Node> {
-        Some(&self.node)
+        self.node.as_deref()
     }
 
     fn request(&mut self, number: u64, now: Time, io: &mut Io<'_>) {
@@ -140,7 +156,8 @@ impl<A: App> Process for Hosted<A> {
 
         // Give each request its own random stream. The request then gets the same random numbers even if the
         // shrinker removes other requests.
-        let random = Random::of(io.seed, Purpose::Request, number);
+        let script = self.scripts.get(&number).map_or(&[][..], Vec::as_slice);
+        let random = Random::of(io.seed, Purpose::Request, number).with_script(script);
         let before = io.host.random.replace(Box::new(random));
         self.call(now, io, |app, cx| workload(app, cx));
         io.host.random = before;

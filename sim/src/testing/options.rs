@@ -35,7 +35,8 @@ pub(crate) struct Options<P> {
     /// The time before the first fault. If `None`, it is derived from the configuration of the nodes.
     pub(crate) warm_up: Option<Duration>,
     pub(crate) within: Duration,
-    pub(crate) shrink_limit: Duration,
+    /// The real time for shrinking. If `None`, the limit is an amount of simulated work.
+    pub(crate) shrink_limit: Option<Duration>,
     /// The real time after which no further seed starts.
     pub(crate) budget: Duration,
     pub(super) checks: Vec<NewCheck<P>>,
@@ -64,7 +65,7 @@ impl<P: Process + 'static> Options<P> {
             is_aged: false,
             warm_up,
             within: Duration::from_secs(60),
-            shrink_limit: Duration::from_secs(30),
+            shrink_limit: None,
             budget: Duration::MAX,
             checks: Vec::new(),
             finally: Vec::new(),

@@ -2,16 +2,38 @@
 
 use core::any::type_name;
 use core::time::Duration;
+use std::sync::Arc;
 
-use bruit_core::{ElectionMode, Node, Time};
+use bruit_core::ElectionMode;
 
 use super::final_states::FinalStates;
+use super::nodes::NodeSettings;
 use super::run::{Observers, Target};
 use super::{App, Hosted, Test};
 use crate::base::Index;
 use crate::faults::{Act, Kind, Plan, app};
 use crate::kernel::{Op, Sim};
 use crate::process::resources::QUEUE_BYTES;
+
+impl<A: App> Test<A> {
+    /// Limits the clock drift, the links and the CPUs of a plan as the test requires.
+    pub(super) fn apply_host_limits(&self, plan: &mut Plan) {
+        if self.may_use_leases() {
+            app::limit_drift(plan);
+        }
+
+        for node in (0..plan.nodes).map(Index) {
+            if self.link_kbit > 0 {
+                let op = Op::LinkRate { node, kbit: self.link_kbit, queue_bytes: QUEUE_BYTES };
+                plan.acts.insert(0, Act { at: Duration::ZERO, op });
+            }
+            if !self.event_cost.is_zero() {
+                let op = Op::EventCost { node, cost: self.event_cost };
+                plan.acts.insert(0, Act { at: Duration::ZERO, op });
+            }
+        }
+    }
+}
 
 impl<A: App> Target<Hosted<A>> for Test<A> {
     fn plan(&self, seed: u64) -> Plan {
@@ -25,46 +47,27 @@ impl<A: App> Target<Hosted<A>> for Test<A> {
             app::age(&mut plan, self.workload.is_some());
         }
 
-        for node in (0..plan.nodes).map(Index) {
-            if self.link_kbit > 0 {
-                let op = Op::LinkRate { node, kbit: self.link_kbit, queue_bytes: QUEUE_BYTES };
-                plan.acts.insert(0, Act { at: Duration::ZERO, op });
-            }
-            if !self.event_cost.is_zero() {
-                let op = Op::EventCost { node, cost: self.event_cost };
-                plan.acts.insert(0, Act { at: Duration::ZERO, op });
-            }
-        }
+        self.apply_host_limits(&mut plan);
         plan
     }
 
     fn simulation(&self, plan: &Plan) -> Sim<Hosted<A>> {
-        let mut config = self.config.clone();
-        for setting in &plan.settings {
-            setting.apply(&mut config);
-        }
-
-        let voters = self.voters.min(plan.nodes);
-        let durable_voters = if self.has_config { 0 } else { u64::from(voters) };
-        if voters > 0 {
-            config.election.mode = ElectionMode::Lease;
-        }
-
         let state = (self.new_state)();
         let shared = state.clone();
-        let Self { new, extended, workload, .. } = self.clone();
-        let mut sim = Sim::new(plan.seed, move |boot| {
-            let mut config = config.clone();
-            config.election.durable |= boot.id.0 <= durable_voters;
-            let node = Node::new_extended(boot, config, extended.clone(), Time::ZERO)
-                .expect("the configuration was validated");
-            Hosted::new(new(&state), node).with(workload.clone())
-        });
+        let Self { new, workload, .. } = self.clone();
+        let host = move |node| Hosted::new(new(&state), node).with(workload.clone(), Arc::default());
 
+        let mut sim = NodeSettings::new(self, plan).simulation(plan.seed, host);
         sim.share(shared);
-        sim.voters = voters;
-        sim.is_new_cluster = voters > 0;
         sim
+    }
+
+    fn may_use_leases(&self) -> bool {
+        self.voters > 0 || self.config.election.mode == ElectionMode::Lease
+    }
+
+    fn has_workload(&self) -> bool {
+        self.workload.is_some()
     }
 
     fn nondeterminism_message(&self) -> String {

@@ -19,7 +19,7 @@ use bruit_driver::{Runtime, Socket, Waiting};
 use bruit_tokio::{RuntimeGuard, use_runtime};
 use tokio::sync::Notify;
 
-use crate::base::{Index, Random, names};
+use crate::base::{Index, Random};
 use crate::network::AddressNumber;
 
 thread_local! {
@@ -171,7 +171,7 @@ impl Runtime for Machine {
     }
 
     fn look_up(&self, host: &str) -> io::Result<Vec<IpAddr>> {
-        let Some(addr) = names::parse(host).and_then(addr_of) else {
+        let Some(addr) = Index::parse(host).and_then(addr_of) else {
             let text = format!("unknown host `{host}`; the simulated hosts are n1, n2 and so on");
             return Err(io::Error::new(io::ErrorKind::NotFound, text));
         };

@@ -17,7 +17,7 @@ use crate::kernel::{SharedState, Sim, Violation};
 use crate::network::Delay;
 use crate::testing::options::Options;
 use crate::testing::run::{Runner, Target};
-use crate::testing::{DEPLOYMENT_FAULTS, FAULTS, Failure};
+use crate::testing::{DEPLOYMENT_FAULTS, FAULTS, Failure, Summary};
 
 /// The supported kinds of fault that are off by default.
 const OPTIONAL_FAULTS: &[Kind] = &[Kind::Damage, Kind::Amnesia];
@@ -51,7 +51,7 @@ impl ServiceTest {
     }
 
     #[track_caller]
-    pub(super) fn try_run(&self) -> Result<(), Box<Failure>> {
+    pub(super) fn try_run(&self) -> Result<Summary, Box<Failure>> {
         if let Some(text) =
             self.options.unsupported_faults(&[FAULTS, DEPLOYMENT_FAULTS, OPTIONAL_FAULTS].concat())
         {
@@ -129,10 +129,6 @@ impl Target<Service> for ServiceTest {
 
     fn capture_warnings(&self, run: &mut dyn FnMut()) -> Vec<Line> {
         logs::capture(run)
-    }
-
-    fn has_slow_runs(&self) -> bool {
-        true
     }
 
     /// Returns the smallest cluster size for shrinking. The service names its own voters, so a smaller

@@ -7,6 +7,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::api::admin::{AdminError, AdminResponse};
+use crate::api::boot::BootMistake;
 use crate::api::command::Answer;
 use crate::api::life::Life;
 use crate::api::register::{RegisterError, RegisterResponse, RegisterState, RequestId};
@@ -705,6 +706,8 @@ pub enum Notice<'a> {
         /// That member's limit.
         members_max: u32,
     },
+    /// The event loop has probably built the [`Boot`](crate::Boot) wrongly. The first event emits this notice.
+    BootMistake(BootMistake),
 }
 
 impl Notice<'_> {
@@ -723,6 +726,7 @@ impl Notice<'_> {
             Self::NameTaken { addr, boot, incarnation } => Notice::NameTaken { addr, boot, incarnation },
             Self::IdentityConflict { other, stopped } => Notice::IdentityConflict { other, stopped },
             Self::Removed => Notice::Removed,
+            Self::BootMistake(mistake) => Notice::BootMistake(mistake),
             Self::Departed { acknowledged, alone } => Notice::Departed { acknowledged, alone },
             Self::ConfigMismatch { id, field } => Notice::ConfigMismatch { id, field },
             Self::AdmissionAsked { id } => Notice::AdmissionAsked { id },

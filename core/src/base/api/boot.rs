@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::fmt;
 use core::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::{Incarnation, NodeId, Slot, is_multicast_or_broadcast};
 use crate::base::limits::{META_BYTES_MAX, NAME_BYTES_MAX, TAGS_BYTES_MAX, WALL_CLOCK_END, ZONE_BYTES_MAX};
 use crate::base::tags::{self, TagError};
-use crate::config::check_length;
+use crate::config::{Config, check_length};
 use crate::error::ConfigError;
 
 /// The number of random bits in the offset that is added to each initial epoch (rule A1).
@@ -116,6 +117,23 @@ impl Boot {
         (is_for_registers || is_for_votes || matches!(slot, Slot::KvRecent | Slot::KvLatest)).then(Vec::new)
     }
 
+    /// Returns the likely mistakes of the event loop. They are no errors, because a test may intend them.
+    pub(crate) fn mistakes(&self, config: &Config) -> Vec<BootMistake> {
+        // The start of 2020, in nanoseconds since 1970.
+        const RECENT: u64 = 1_577_836_800_000_000_000;
+        let is_recent =
+            |nanos_per_unit| (RECENT..WALL_CLOCK_END).contains(&self.epoch.saturating_mul(nanos_per_unit));
+
+        let mut mistakes = Vec::new();
+        if [1_000, 1_000_000, 1_000_000_000].into_iter().any(is_recent) {
+            mistakes.push(BootMistake::EpochUnit);
+        }
+        if config.election.durable && self.restored.is_empty() {
+            mistakes.push(BootMistake::NothingRestored);
+        }
+        mistakes
+    }
+
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
         if self.id == NodeId::NOBODY {
             return Err(ConfigError::NobodyId);
@@ -164,6 +182,31 @@ impl Boot {
         let invalid = ConfigError::Restored { slot: *slot };
         let stored = u64::from_le_bytes(bytes.as_slice().try_into().map_err(|_| invalid.clone())?);
         if stored >= BOOT_EPOCH_END - 1 { Err(invalid) } else { Ok(clock.max(stored + 1) + random) }
+    }
+}
+
+/// A likely mistake in a [`Boot`], which [`Notice::BootMistake`](crate::Notice::BootMistake) reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum BootMistake {
+    /// The epoch looks like the wall clock in seconds, milliseconds or microseconds.
+    EpochUnit,
+    /// `election.durable` is set, but neither [`Boot::restore`] nor [`Boot::restore_file`] was called.
+    NothingRestored,
+}
+
+impl fmt::Display for BootMistake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::EpochUnit => {
+                "wrong wall clock: it reads as 1970, so this member's KV writes lose every conflict; set the \
+                 clock, and pass `Boot::epoch` in nanoseconds"
+            }
+            Self::NothingRestored => {
+                "nothing restored: election.durable is set, but votes and registers are lost at each restart; \
+                 call `Boot::restore_file` for every slot, even at the first start"
+            }
+        })
     }
 }
 

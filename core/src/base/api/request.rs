@@ -71,6 +71,12 @@ pub struct TakenRequest {
     pub key: Vec<u8>,
     /// The payload.
     pub payload: Vec<u8>,
+    /// The name of the shard set.
+    #[serde(default)]
+    pub set: String,
+    /// The number of the shard.
+    #[serde(default)]
+    pub shard: u16,
 }
 
 /// The application's reply to a request that it has taken.

@@ -24,6 +24,8 @@ use file_system::{FileSystem, Os};
 use locks::{HeldLocks, NoteStatus};
 use register_repair::Repair;
 
+#[cfg(feature = "udp")]
+mod app_files;
 mod archive_names;
 mod aside;
 mod damaged;

@@ -34,7 +34,7 @@ pub(crate) struct Monitoring {
     pub(crate) warnings: RecentWarnings,
     changes: WarningChanges,
     /// The cause of the stop, if a notice has announced one.
-    pub(super) stop_reason: Option<StopReason>,
+    pub(crate) stop_reason: Option<StopReason>,
 }
 
 impl Driver {

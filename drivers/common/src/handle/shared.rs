@@ -460,7 +460,7 @@ impl<W: WakeUp> Shared<W> {
         }
     }
 
-    fn report_trouble(&self, trouble: Trouble) {
+    pub(crate) fn report_trouble(&self, trouble: Trouble) {
         self.change(|driver, _| driver.report_trouble(trouble));
     }
 

@@ -16,9 +16,9 @@ use crate::socket::gso::Received;
 use crate::socket::trace::Direction;
 
 /// The maximum number of reads from one socket before the timers run.
-const BATCH_READS_MAX: usize = 256;
+pub(crate) const BATCH_READS_MAX: usize = 256;
 /// The maximum time spent reading from one socket before the timers run.
-const BATCH_DURATION_MAX: Duration = Duration::from_millis(10);
+pub(crate) const BATCH_DURATION_MAX: Duration = Duration::from_millis(10);
 
 /// The time after which a socket that returns only errors counts as failed. Further reads would waste CPU
 /// time.

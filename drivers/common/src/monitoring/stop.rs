@@ -22,6 +22,10 @@ pub enum StopReason {
     SocketFailed(String),
     /// The node has panicked, which is a bug in bruit.
     Panicked,
+    /// The application of a host has written this file, but the member has no state directory.
+    NoStateDir(String),
+    /// The application of a host has panicked.
+    AppPanicked,
 }
 
 impl StopReason {
@@ -47,6 +51,11 @@ impl fmt::Display for StopReason {
             Self::NameInUse => {
                 f.write_str("another process uses its name; give each member a different name")
             }
+            Self::NoStateDir(file) => write!(
+                f,
+                "its application writes the file {file:?}, but it has no state directory; set BRUIT_STATE"
+            ),
+            Self::AppPanicked => f.write_str("its application has panicked"),
             Self::SocketFailed(error) => write!(f, "its socket has failed: {error}"),
             Self::Panicked => {
                 f.write_str("it has panicked; restart it, and report the panic message as a bug")

@@ -20,7 +20,8 @@ use super::{Exit, Failure};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// A scenario file, the name of a built-in scenario, or the URL of a run from docs/playground.html, in
+    /// A scenario file, a plan file (.json),
+    /// the name of a built-in scenario, or the URL of a run from docs/playground.html, in
     /// quotes (default: the fault plan of the seed)
     scenario: Option<PathBuf>,
     /// The seed (default: the scenario's seed, or 1)
@@ -125,6 +126,17 @@ impl Subject {
             let plan = run.plan();
             let shown_at = run.until.unwrap_or(plan.safety);
             return Ok((Self::Playground(Box::new(plan), shown_at), run.seed));
+        }
+
+        if path.extension().is_some_and(|extension| extension == "json") {
+            if arguments.no_checks || arguments.nodes.is_some() {
+                return Err(Failure::Usage(
+                    "--no-checks and --nodes are for a scenario, not for a plan".to_owned(),
+                ));
+            }
+            let plan = super::subject::read_plan(path)?;
+            let seed = arguments.seed.unwrap_or(plan.seed);
+            return Ok((Self::Plan(Box::new(Plan { seed, ..plan })), seed));
         }
 
         let mut scenario = super::load_scenario(path)?;

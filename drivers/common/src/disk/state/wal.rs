@@ -330,5 +330,11 @@ mod tests {
     #[test]
     fn release_0_1_3_takes_the_marker_for_a_later_format() {
         assert_eq!(state_file::decode(SLOT, &marker(OWNER)), Err(state_file::Damage::OtherFormat));
+
+        let mut boot = bruit_core::Boot::new(OWNER, "a", bruit_core::virtual_addr(1), 1, [7; 32]);
+        assert_eq!(
+            boot.restore_file(SLOT, Some(&marker(OWNER))),
+            Err(bruit_core::ConfigError::WriteAheadLog)
+        );
     }
 }

@@ -72,6 +72,7 @@ fn classify(notice: &Notice<'_>) -> Classification {
         Notice::Joined { .. } => ("joined", Membership, INFO),
         Notice::SeedSilent { .. } => ("no-answer", Membership, WARN),
         Notice::SeedOfOtherCluster { .. } => ("no-member", Membership, WARN),
+        Notice::BootMistake(_) => ("boot-mistake", Membership, WARN),
         Notice::ClusterFull { .. } => ("cluster-full", Membership, WARN),
         Notice::Unreached { .. } => ("unreached", Membership, WARN),
         Notice::ReachedAgain { .. } => ("reached", Membership, INFO),

@@ -110,6 +110,7 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
     match notice {
         Notice::Member { member, .. } => format!("{} at {}", label(member.id), member.addr),
         Notice::Joined { via } => format!("through {}", label(*via)),
+        Notice::BootMistake(mistake) => mistake.to_string(),
         Notice::StartupWait(wait) => crate::monitoring::health::describe_wait(*wait),
         Notice::SeedSilent { addr, tries } => {
             format!(

@@ -65,7 +65,8 @@ pub(super) fn exponential(bits: u64, mean: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::Random;
+    use crate::app::Random;
+    use alloc::vec::Vec;
 
     #[test]
     fn table_matches_floating_point_logarithm() {

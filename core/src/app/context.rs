@@ -1,70 +1,34 @@
-//! The [`App`] trait, and the [`Context`] that its callbacks receive.
+//! The [`Context`] that the callbacks of an application receive.
 
+use alloc::borrow::ToOwned as _;
+use alloc::string::String;
+use alloc::vec;
+use alloc::vec::Vec;
 use core::fmt;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use bruit_core::registers::{RegisterRequest, RequestId};
-use bruit_core::shards::ShardSet;
-use bruit_core::{
-    Answer, Broadcast, Command, Event, MessageId, Node, NodeId, Notice, Rejected, Time, Version, Write,
-};
-
-use crate::base::{Index, Random};
-use crate::network::Port;
-use crate::process::{Io, NodeOutputs};
-
-/// The logic of an application, without sockets, clocks or threads. [`check`](crate::check) runs a cluster of
-/// such applications under faults.
-///
-/// The simulator drives the node. The application receives the node's notices, and uses [`Context`] for
-/// everything else. Every method has a default, so implement only those that you need.
-pub trait App: fmt::Debug + 'static {
-    /// Called when the process starts or restarts. The application is a new instance; use [`Context::read`]
-    /// to load the files that an earlier instance wrote. The node has not joined yet, so request locks and
-    /// send broadcasts later, for example in [`wake`](Self::wake).
-    fn start(&mut self, cx: &mut Context<'_>) {
-        let _ = cx;
-    }
-
-    /// Called for each notice from the node, such as a delivered message or a membership change.
-    fn notice(&mut self, notice: Notice<'_>, cx: &mut Context<'_>) {
-        let _ = (notice, cx);
-    }
-
-    /// Called when the timer set with [`Context::wake_in`] fires.
-    fn wake(&mut self, cx: &mut Context<'_>) {
-        let _ = cx;
-    }
-
-    /// Called when a datagram from another application arrives; see [`Context::send`].
-    fn datagram(&mut self, from: SocketAddr, port: Port, bytes: &[u8], cx: &mut Context<'_>) {
-        let _ = (from, port, bytes, cx);
-    }
-
-    /// Called when a file written with [`Context::write`] is durable and will survive a crash.
-    fn written(&mut self, file: &str, cx: &mut Context<'_>) {
-        let _ = (file, cx);
-    }
-
-    /// Called for the shutdown signal of a rolling restart ([`Kind::Leaves`](crate::faults::Kind::Leaves)).
-    ///
-    /// Finish your work and send [`Command::Leave`], now or later. The process exits when its node has left,
-    /// or is killed after 30 s. The default leaves immediately, with a limit of 5 s.
-    fn on_shutdown(&mut self, cx: &mut Context<'_>) {
-        // Ignore a rejection, which means that the node is not running or is already leaving.
-        drop(cx.command(Command::Leave { within: Duration::from_secs(5) }));
-    }
-}
+use super::backend::{Backend, NodeSlot};
+use super::ids::{Index, Port};
+use super::random::Random;
+use crate::api::action::Notice;
+use crate::api::command::{Answer, Broadcast, Command, Write};
+use crate::base::id::{MessageId, NodeId, Version};
+use crate::base::time::Time;
+use crate::error::Rejected;
+use crate::node::Node;
+use crate::registers::{Fence, RegisterRequest, RequestId};
+use crate::requests::{self, RequestReply, ShardRequest, TakenRequest};
+use crate::shards::ShardSet;
 
 /// Gives an application callback access to its node, its disk, random numbers, the network and the timeline.
 pub struct Context<'a> {
-    pub(super) node: &'a mut Node,
-    pub(super) io: Io<'a>,
-    pub(super) now: Time,
-    /// The node's outputs that have not yet been delivered to the application.
-    pub(super) outputs: &'a mut NodeOutputs,
-    pub(super) wake: &'a mut Option<Time>,
+    node: &'a mut NodeSlot,
+    backend: &'a mut dyn Backend,
+    index: Index,
+    now: Time,
+    /// The deadline of the application's timer.
+    wake: &'a mut Option<Time>,
 }
 
 impl fmt::Debug for Context<'_> {
@@ -73,20 +37,39 @@ impl fmt::Debug for Context<'_> {
     }
 }
 
-impl Context<'_> {
+impl<'a> Context<'a> {
+    /// Creates the context for one input. Only for the host and the simulator.
+    #[doc(hidden)]
+    pub fn new(
+        node: &'a mut NodeSlot,
+        backend: &'a mut dyn Backend,
+        index: Index,
+        now: Time,
+        wake: &'a mut Option<Time>,
+    ) -> Self {
+        Self { node, backend, index, now, wake }
+    }
+
+    /// Takes the oldest notice that the application has not received. Only for the host and the simulator.
+    #[doc(hidden)]
+    pub fn next_notice(&mut self) -> Option<Notice<'static>> {
+        self.backend.notices().pop_front()
+    }
+
     /// Returns the id of this member.
     #[must_use]
     pub const fn id(&self) -> NodeId {
-        self.node.id()
+        self.node().id()
     }
 
-    /// Returns the index of this process.
+    /// Returns the index of this process in a simulation. **In production it is always 0**, so use
+    /// [`id`](Self::id) to distinguish members.
     #[must_use]
     pub const fn index(&self) -> Index {
-        self.io.me()
+        self.index
     }
 
-    /// Returns the time since this process started, on its local clock. The clock may drift.
+    /// Returns the time from the start of this process to the current input, on its local clock. The clock may drift.
     #[must_use]
     pub const fn now(&self) -> Time {
         self.now
@@ -95,7 +78,7 @@ impl Context<'_> {
     /// Returns the node, from which you can read the member list, the store and the current leader.
     #[must_use]
     pub const fn node(&self) -> &Node {
-        self.node
+        self.node.as_ref().expect("the backend returns the node after each command")
     }
 
     /// Sends a command to the node. The resulting notices are delivered after this call.
@@ -103,9 +86,7 @@ impl Context<'_> {
     /// # Errors
     /// Fails if the node rejects the command.
     pub fn command(&mut self, command: Command) -> Result<Answer, Rejected> {
-        self.outputs.answer = None;
-        self.io.drive_collecting(self.node, Event::Command(command), self.now, Some(self.outputs));
-        self.outputs.answer.take().expect("every command has an immediate result")
+        self.backend.command(self.node, command)
     }
 
     /// Broadcasts a message to all members, including this one.
@@ -143,9 +124,8 @@ impl Context<'_> {
         Ok(version)
     }
 
-    /// Submits a request to the [registers](bruit_core::registers). Exactly one [`Notice::Register`] with the
-    /// returned id follows, unless the process crashes. The test needs
-    /// [`voters`](crate::testing::Test::voters).
+    /// Submits a request to the [registers](crate::registers). Exactly one [`Notice::Register`] with the
+    /// returned id follows, unless the process crashes. The cluster needs voters.
     ///
     /// # Errors
     /// Fails if the request is too large, if too many requests are in flight, or if the cluster has no
@@ -186,11 +166,11 @@ impl Context<'_> {
     #[must_use]
     #[doc(alias = "fencing token")]
     pub fn token(&self, name: &str) -> Option<u64> {
-        self.node.locks().token(name, self.now)
+        self.node().locks().token(name, self.backend.token_time()?)
     }
 
     /// Opens a shard set, or changes its settings. [`Notice::Shard`] reports the shards that this member
-    /// gains, must release or has lost. The test needs [`voters`](crate::testing::Test::voters).
+    /// gains, must release or has lost. The cluster needs voters.
     ///
     /// # Errors
     /// Fails if the set exceeds a limit, or is already open with a different number of shards.
@@ -209,39 +189,85 @@ impl Context<'_> {
     /// step of the work.
     #[must_use]
     pub fn shard_token(&self, set: &str, shard: u16) -> Option<u64> {
-        self.node.shards(set)?.token(shard, self.now)
+        self.node().shards(set)?.token(shard, self.backend.token_time()?)
     }
 
-    /// Schedules a call of [`App::wake`] after this time, replacing any earlier timer.
+    /// Returns the fence for register requests about a shard, while this member holds it. Unlike
+    /// [`shard_token`](Self::shard_token), it stays available for the last writes of a hand-over.
+    #[must_use]
+    pub fn shard_fence(&self, set: &str, shard: u16) -> Option<Fence> {
+        let token = self.node().shards(set)?.final_token(shard, self.backend.token_time()?)?;
+        Some(Fence::shard(set, shard, token))
+    }
+
+    /// Sends a request to the owner of its key. Exactly one [`Notice::RequestEnded`] with the returned id follows.
+    ///
+    /// # Errors
+    /// Fails if the request is too long, the set is not open, or the node is about to stop.
+    pub fn request(&mut self, request: ShardRequest) -> Result<requests::RequestId, Rejected> {
+        let answer = self.command(Command::Request(request))?;
+        let Answer::RequestStarted(id) = answer else { unreachable!("a request returns its id") };
+        Ok(id)
+    }
+
+    /// Takes the oldest request that waits for a shard of this member. No [`Notice::RequestTaken`] follows.
+    ///
+    /// [`Notice::RequestWaiting`] is repeated only after the queue was empty, so call this method again whenever the
+    /// shard can take more work.
+    pub fn take_request(&mut self, set: &str, shard: u16) -> Option<TakenRequest> {
+        let token = self.shard_token(set, shard)?;
+        let earlier = self.backend.notices().len();
+        self.command(Command::TakeRequest { set: set.to_owned(), shard, token }).ok()?;
+
+        let notices = self.backend.notices();
+        let offset = notices.range(earlier..).position(|notice| matches!(notice, Notice::RequestTaken(_)))?;
+        if let Some(Notice::RequestTaken(request)) = notices.remove(earlier + offset) {
+            Some(request)
+        } else {
+            None
+        }
+    }
+
+    /// Replies to a taken request. The call has no effect if the request has ended.
+    pub fn reply(&mut self, id: requests::RequestId, reply: RequestReply) {
+        // Ignore the result, because only a stopped node rejects this command.
+        drop(self.command(Command::AnswerRequest { id, reply }));
+    }
+
+    /// Schedules a call of [`App::wake`](super::App::wake) after this time, replacing any earlier timer.
     pub fn wake_in(&mut self, after: Duration) {
         *self.wake = Some(self.now + after.max(Duration::from_nanos(1)));
     }
 
-    /// Sends a datagram to another application. It may be lost, delayed, duplicated or corrupted.
+    /// Sends a datagram to another application. It may be lost, delayed, duplicated or corrupted. bruit does not
+    /// encrypt it.
     pub fn send(&mut self, port: Port, to: SocketAddr, bytes: &[u8]) {
-        self.io.send(port, to, bytes);
+        self.backend.send(port, to, bytes);
     }
 
-    /// Starts writing a file to the disk of this process. [`App::written`] is called when the file is
+    /// Starts writing a file to the disk of this process. [`App::written`](super::App::written) is called when the file is
     /// durable; a crash before that loses the write.
+    ///
+    /// A host keeps the file in its state directory, and **stops if it has none**. Names of up to 80 bytes are portable.
     pub fn write(&mut self, file: impl Into<String>, bytes: impl Into<Vec<u8>>) {
-        self.io.write(file, bytes);
+        self.backend.write(file.into(), bytes.into());
     }
 
     /// Returns the durable content of a file, or `None` if no write to the file is durable yet.
     #[must_use]
     pub fn read(&self, file: &str) -> Option<&[u8]> {
-        self.io.read(file)
+        self.backend.read(file)
     }
 
-    /// Returns a random number generator that is derived from the seed of the run.
+    /// Returns a random number generator that is derived from the seed of the run. A host seeds it from the
+    /// operating system.
     pub fn random(&mut self) -> &mut Random {
-        self.io.random()
+        self.backend.random()
     }
 
     /// Adds a line of text to the timeline of the run, for example to record a response to a client. Checks
-    /// can read the note with [`Cluster::notes`](crate::Cluster::notes), even after a crash.
+    /// can read the note with `Cluster::notes`, even after a crash. A host logs it through `tracing`.
     pub fn note(&mut self, text: impl Into<String>) {
-        self.io.note(text);
+        self.backend.note(text.into());
     }
 }

@@ -1,0 +1,68 @@
+//! One interface for application logic that runs in production, in the simulator and in a fuzzer.
+//!
+//! An [`App`] reacts to callbacks, and does everything through their [`Context`]. `bruit::host::Host` runs it in any
+//! event loop, and `bruit_sim::check` runs a cluster of it under faults.
+
+mod backend;
+mod context;
+mod exponential;
+mod ids;
+#[doc(hidden)]
+pub mod mixing;
+mod random;
+
+use core::fmt;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use crate::api::action::Notice;
+use crate::api::command::Command;
+
+#[doc(hidden)]
+pub use backend::{Backend, NodeSlot};
+pub use context::Context;
+pub use ids::{BRUIT_PORT, Index, Port};
+pub use random::Random;
+
+/// The logic of an application, without sockets, clocks or threads.
+///
+/// A host or the simulator drives the node. The application receives every notice of the node, and uses [`Context`]
+/// for everything else. A callback may pass any command, and must not block. Every method has a default, so implement
+/// only those that you need.
+pub trait App: fmt::Debug + 'static {
+    /// Called when the process starts or restarts. The application is a new instance; use [`Context::read`]
+    /// to load the files that an earlier instance wrote. The node has not joined yet, so request locks and
+    /// send broadcasts later, for example in [`wake`](Self::wake).
+    fn start(&mut self, cx: &mut Context<'_>) {
+        let _ = cx;
+    }
+
+    /// Called for each notice from the node, such as a delivered message or a membership change.
+    fn notice(&mut self, notice: Notice<'_>, cx: &mut Context<'_>) {
+        let _ = (notice, cx);
+    }
+
+    /// Called when the timer set with [`Context::wake_in`] fires.
+    fn wake(&mut self, cx: &mut Context<'_>) {
+        let _ = cx;
+    }
+
+    /// Called when a datagram from another application arrives; see [`Context::send`].
+    fn datagram(&mut self, from: SocketAddr, port: Port, bytes: &[u8], cx: &mut Context<'_>) {
+        let _ = (from, port, bytes, cx);
+    }
+
+    /// Called when a file written with [`Context::write`] is durable and will survive a crash.
+    fn written(&mut self, file: &str, cx: &mut Context<'_>) {
+        let _ = (file, cx);
+    }
+
+    /// Called for the shutdown signal: `Host::shutdown`, or a simulated rolling restart.
+    ///
+    /// Finish your work and send [`Command::Leave`], now or later. The process exits when its node has left,
+    /// or is killed after 30 s. The default leaves immediately, with a limit of 5 s.
+    fn on_shutdown(&mut self, cx: &mut Context<'_>) {
+        // Ignore a rejection, which means that the node is not running or is already leaving.
+        drop(cx.command(Command::Leave { within: Duration::from_secs(5) }));
+    }
+}

@@ -1,0 +1,65 @@
+//! Performs the I/O of an application's callback in the simulator.
+
+use core::net::SocketAddr;
+use std::collections::VecDeque;
+
+use bruit_core::app::{Backend, NodeSlot, Port, Random};
+use bruit_core::{Answer, Command, Event, Notice, Rejected, Time};
+
+use crate::process::engine::Output;
+use crate::process::{Io, NodeOutputs};
+
+pub(super) struct SimBackend<'a> {
+    pub(super) io: Io<'a>,
+    pub(super) now: Time,
+    /// The node's outputs that have not yet been delivered to the application.
+    pub(super) outputs: &'a mut NodeOutputs,
+}
+
+impl SimBackend<'_> {
+    pub(super) fn drive(&mut self, node: &mut NodeSlot, event: Event<'_>) {
+        let node = node.as_mut().expect("the simulator never takes the node");
+        self.io.drive_collecting(node, event, self.now, Some(self.outputs));
+
+        // The application responds to its queries itself, as it does in production.
+        self.io.engine.delivered_queries.clear();
+    }
+}
+
+impl Backend for SimBackend<'_> {
+    fn command(&mut self, node: &mut NodeSlot, command: Command) -> Result<Answer, Rejected> {
+        if let Command::Register(request) = &command {
+            self.io.engine.outputs.record(|| Output::RegisterRequested(request.clone()));
+        }
+        self.drive(node, Event::Command(command));
+        self.outputs.answer.take().expect("every command has an immediate result")
+    }
+
+    fn notices(&mut self) -> &mut VecDeque<Notice<'static>> {
+        &mut self.outputs.notices
+    }
+
+    fn token_time(&self) -> Option<Time> {
+        Some(self.now)
+    }
+
+    fn send(&mut self, port: Port, to: SocketAddr, bytes: &[u8]) {
+        self.io.send(port, to, bytes);
+    }
+
+    fn write(&mut self, file: String, bytes: Vec<u8>) {
+        self.io.write(file, bytes);
+    }
+
+    fn read(&self, file: &str) -> Option<&[u8]> {
+        self.io.read(file)
+    }
+
+    fn random(&mut self) -> &mut Random {
+        self.io.random()
+    }
+
+    fn note(&mut self, text: String) {
+        self.io.note(text);
+    }
+}

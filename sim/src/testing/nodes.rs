@@ -1,0 +1,53 @@
+//! The settings from which the test of an application creates its nodes.
+
+use bruit_core::{Boot, Config, ElectionMode, ExtendedConfig, Node, Time};
+
+use super::Test;
+use crate::faults::Plan;
+use crate::kernel::Sim;
+use crate::process::Process;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct NodeSettings {
+    pub(super) config: Config,
+    extended: ExtendedConfig,
+    pub(super) members: u32,
+    pub(super) voters: u32,
+    durable_voters: u64,
+}
+
+impl NodeSettings {
+    pub(super) fn new<A>(test: &Test<A>, plan: &Plan) -> Self {
+        let mut config = test.config.clone();
+        for setting in &plan.settings {
+            setting.apply(&mut config);
+        }
+
+        let voters = test.voters.min(plan.nodes);
+        let durable_voters = if test.has_config { 0 } else { u64::from(voters) };
+        if voters > 0 {
+            config.election.mode = ElectionMode::Lease;
+        }
+        Self { config, extended: test.extended.clone(), members: plan.nodes, voters, durable_voters }
+    }
+
+    pub(super) fn node(&self, boot: Boot) -> Node {
+        let mut config = self.config.clone();
+        config.election.durable |= boot.id.0 <= self.durable_voters;
+        Node::new_extended(boot, config, self.extended.clone(), Time::ZERO)
+            .expect("the configuration was validated")
+    }
+
+    /// Creates an empty simulation, in which `host` makes a process of each new node.
+    pub(super) fn simulation<P: Process>(
+        self,
+        seed: u64,
+        host: impl Fn(Node) -> P + Send + Sync + 'static,
+    ) -> Sim<P> {
+        let voters = self.voters;
+        let mut sim = Sim::new(seed, move |boot| host(self.node(boot)));
+        sim.voters = voters;
+        sim.is_new_cluster = voters > 0;
+        sim
+    }
+}
