@@ -73,3 +73,13 @@ fn readme_and_tutorial_show_the_whole_service() {
     let tutorial = read(&root().join("docs/tutorial.md"));
     assert_eq!(blocks(&tutorial, "ini"), [read(&service.join("orders@.service")).trim_end()]);
 }
+
+#[test]
+fn the_ticket_service_stays_short() {
+    for (file, lines_max) in [("src/main.rs", 40), ("tests/sim.rs", 15), ("fuzz/orders.rs", 5)] {
+        assert!(
+            read(&root().join("docs/examples/tickets").join(file)).lines().count() <= lines_max,
+            "{file}"
+        );
+    }
+}

@@ -10,6 +10,7 @@ use bruit_core::{
     Rejected, Slot, Time, Write, state_file, virtual_addr,
 };
 
+mod host;
 #[cfg(target_os = "linux")]
 mod mio_member;
 
@@ -204,4 +205,32 @@ fn duplicate_id_is_reported_once() {
 
     cluster.notices.retain(|(_, notice)| matches!(notice, Notice::IdWanted { .. }));
     assert_eq!(cluster.notices, [(0, Notice::IdWanted { by: virtual_addr(9) })]);
+}
+
+#[test]
+fn the_first_event_reports_the_mistakes_of_the_boot() {
+    use bruit_core::BootMistake::{EpochUnit, NothingRestored};
+    const SECONDS: u64 = 1_790_000_000;
+
+    let reports = |boot: Boot, mistake| {
+        let mut config = Config::local("test");
+        config.election.durable = true;
+        let mut node = Node::new(boot, config, Time::ZERO).expect("a mistake is no error");
+        [(); 2].map(|()| {
+            node.handle(Event::Tick, Time::ZERO).contains(&Action::Notify(Notice::BootMistake(mistake)))
+        })
+    };
+    let boot = |epoch| Boot::new(NodeId(1), "a", virtual_addr(1), epoch, [7; 32]);
+
+    for per_second in [1, 1_000, 1_000_000] {
+        assert_eq!(reports(boot(SECONDS * per_second), EpochUnit), [true, false]);
+    }
+    for epoch in [1, SECONDS * 1_000_000_000] {
+        assert_eq!(reports(boot(epoch), EpochUnit), [false; 2]);
+    }
+
+    let mut restored = boot(1);
+    restored.restore(|_| None);
+    assert_eq!(reports(restored, NothingRestored), [false; 2]);
+    assert_eq!(reports(boot(1), NothingRestored), [true, false]);
 }

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The folders of `core/src` with their subsystems, the lowest first. Code names a subsystem from the crate's root.
-const CORE_LAYERS: [(&str, &[&str]); 5] = [
+const CORE_LAYERS: [(&str, &[&str]); 6] = [
     (
         "base",
         &[
@@ -28,10 +28,11 @@ const CORE_LAYERS: [(&str, &[&str]); 5] = [
     ("data", &["broadcast", "query", "store", "kv"]),
     ("coordination", &["election", "locks", "shards", "requests", "registers", "admin"]),
     ("node", &["subsystems"]),
+    ("app", &[]),
 ];
 
 /// The modules of `drivers/common`, the lowest first.
-const DRIVER_LAYERS: [&str; 13] = [
+const DRIVER_LAYERS: [&str; 14] = [
     "base",
     "disk",
     "discovery",
@@ -44,6 +45,7 @@ const DRIVER_LAYERS: [&str; 13] = [
     "socket",
     "handle",
     "setup",
+    "host",
     "udp",
 ];
 
@@ -58,7 +60,7 @@ fn source(path: &str) -> PathBuf {
 /// `node` follows the router.
 fn core_order() -> Vec<&'static str> {
     let subsystems = CORE_LAYERS.iter().flat_map(|(_, subsystems)| subsystems.iter().copied());
-    ["base"].into_iter().chain(subsystems).chain(["node"]).collect()
+    ["base"].into_iter().chain(subsystems).chain(["node", "app"]).collect()
 }
 
 #[test]

@@ -40,5 +40,6 @@ mod store;
 mod support;
 mod sweep;
 mod testing;
+mod tickets;
 mod traffic;
 mod wide_area;

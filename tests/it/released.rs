@@ -110,3 +110,30 @@ mod renamed {
         sim.cut_with(cut, InFlight::Drop, None, None)
     }
 }
+
+#[test]
+#[expect(unused_qualifications, reason = "each item has two released paths")]
+fn the_application_interface_keeps_its_paths_in_the_simulator() {
+    use bruit_sim::{App, BRUIT_PORT, Context, Index, Port, Random, network, testing};
+
+    #[derive(Debug)]
+    struct Released;
+    impl testing::App for Released {
+        fn start(&mut self, _: &mut testing::Context<'_>) {}
+        fn notice(&mut self, _: bruit_core::Notice<'_>, _: &mut Context<'_>) {}
+        fn wake(&mut self, _: &mut Context<'_>) {}
+        fn datagram(&mut self, _: core::net::SocketAddr, _: network::Port, _: &[u8], _: &mut Context<'_>) {}
+        fn written(&mut self, _: &str, _: &mut Context<'_>) {}
+        fn on_shutdown(&mut self, _: &mut Context<'_>) {}
+    }
+    const fn getters<'a>(cx: &'a Context<'_>) -> (&'a Node, bruit_core::NodeId, Index, bruit_core::Time) {
+        (cx.node(), cx.id(), cx.index(), cx.now())
+    }
+    const fn is_thread_safe<T: Send + Sync>() {}
+
+    let _: &dyn App = &Released;
+    let _ = getters;
+    let _: fn(u64, u64, u64) -> Random = Random::new;
+    is_thread_safe::<Context<'_>>();
+    assert_eq!([BRUIT_PORT, network::BRUIT_PORT], [Port(0); 2]);
+}

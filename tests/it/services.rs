@@ -84,3 +84,25 @@ fn two_processes_give_the_same_traces() {
 fn two_processes_give_the_same_traces_for_300_seeds() {
     assert_eq!(traces_of_a_process(300), traces_of_a_process(300));
 }
+
+#[test]
+#[ignore = "deep"]
+fn singletons_and_shards_return_in_a_fifth_of_the_default_runs() {
+    use bruit::tokio::{Builder, ShardSet, TaskResult};
+    use bruit_sim::testing::Situation;
+
+    let service = |_, ()| async {
+        let bruit = Builder::from_env().unwrap().connect().await.unwrap();
+        let _job = bruit.spawn_singleton("job", |_| std::future::pending::<TaskResult>()).unwrap();
+        let work = |shard: bruit::tokio::Shard| async move {
+            shard.ended().await;
+            TaskResult::Ok(())
+        };
+        let _shards = bruit.spawn_shards(ShardSet::new("set", 4), work).unwrap();
+        bruit.stopped().await;
+    };
+    let summary = check(|| (), service).seeds(0..20).try_run_with_summary().unwrap();
+    for situation in [Situation::ReturnedLock, Situation::ReturnedShard] {
+        assert!(summary.runs_with(situation) * 5 >= summary.runs(), "{summary}");
+    }
+}

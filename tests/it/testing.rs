@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bruit_core::{Command, Config, Node, Notice, Time, Write};
 use bruit_sim::explain;
 use bruit_sim::faults::Kind;
-use bruit_sim::testing::Test;
+use bruit_sim::testing::{Situation, Test};
 use bruit_sim::{App, Context, Happening, Hosted, Index, Memory, Port, Sim, check, check_with};
 
 use crate::support::{Checked, millis, secs};
@@ -40,8 +40,7 @@ fn votes() -> Test<Voter> {
 #[test]
 #[ignore = "deep"]
 fn failing_run_is_shrunk_to_the_fault_that_caused_it() {
-    // The default time limit would make the result depend on the load of the machine.
-    let run = || votes().shrink_for(Duration::from_secs(3_600)).try_run();
+    let run = || votes().try_run();
     let failure = run().expect_err("a voter that crashes forgets the votes");
     let text = failure.to_string();
     assert_eq!(failure.violation.check, "all votes are counted");
@@ -427,4 +426,26 @@ fn the_wall_clock_continues_across_a_restart() {
             .all(|pair| origin(&pair[0]).abs_diff(origin(&pair[1])) < secs(1).as_nanos())
     })
     .run();
+}
+
+#[test]
+#[ignore = "deep"]
+fn a_lock_returns_in_a_fifth_of_the_default_runs() {
+    let test = check(|| Worker { ignores_lock_loss: false, is_working: false }).voters(3).seeds(0..20);
+    let summary = test.try_run_with_summary().expect("the worker is correct");
+    assert!(summary.runs_with(Situation::ReturnedLock) * 5 >= summary.runs(), "{summary}");
+}
+
+#[test]
+fn the_simulator_responds_to_no_query_of_an_application() {
+    #[derive(Debug)]
+    struct Silent;
+    impl App for Silent {
+        fn notice(&mut self, notice: Notice<'_>, _: &mut Context<'_>) {
+            assert!(!matches!(notice, Notice::Response { .. }));
+        }
+    }
+
+    let query = || Command::Query(bruit_core::Query::new("load", ""));
+    check(|| Silent).workload(move |_, cx| assert!(cx.command(query()).is_ok())).run_bytes(&[5, 0]);
 }

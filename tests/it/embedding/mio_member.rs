@@ -1,7 +1,7 @@
 //! Three processes of `core/examples/mio_member.rs`.
 
 use core::time::Duration;
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
@@ -21,7 +21,13 @@ struct Member {
 impl Member {
     fn start(name: &'static str, dir: &Path, addr: &str, seeds: &[&str]) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mio-member"));
-        command.arg(name).arg(dir.join(name)).arg(addr).args(seeds).stdout(Stdio::piped());
+        command
+            .arg(name)
+            .arg(dir.join(name))
+            .arg(addr)
+            .args(seeds)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
         let mut child = command.spawn().expect("the example was built");
 
         let mut output = BufReader::new(child.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
@@ -117,6 +123,20 @@ fn three_mio_members_share_a_lock_through_a_failover_and_a_restart() {
 }
 
 #[test]
-fn mio_example_has_at_most_120_lines() {
-    assert!(include_str!("../../../core/examples/mio_member.rs").lines().count() <= 120);
+fn mio_member_locks_its_directory_and_leaves() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut member = Member::start("a", dir.path(), "127.0.0.1:0", &[]);
+
+    let mut second = Command::new(env!("CARGO_BIN_EXE_mio-member"));
+    let refused = second.arg("a").arg(dir.path().join("a")).arg("no address").output().expect("it runs");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("in use"));
+
+    writeln!(member.child.stdin.as_mut().expect("a pipe")).expect("the member reads");
+    eventually("the leave", || member.line(&["Departed"]));
+    assert!(member.child.wait().expect("the member exits").success());
+}
+
+#[test]
+fn mio_example_has_at_most_190_lines() {
+    assert!(include_str!("../../../core/examples/mio_member.rs").lines().count() <= 190);
 }

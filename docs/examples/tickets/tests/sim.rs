@@ -1,0 +1,15 @@
+use tickets::Tickets;
+
+pub fn tickets() -> bruit_sim::testing::Test<Tickets> {
+    let test = bruit_sim::check(Tickets::default).voters(3).workload(Tickets::random_order);
+    test.always("no ticket is issued twice", |run| {
+        let mut new = run.notes().iter().rev().take_while(|note| note.at == run.now());
+        new.all(|note| run.notes().iter().filter(|other| other.text == note.text).count() == 1)
+    })
+    .finally("all counters are open", |run| run.apps().map(Tickets::open_counters).sum::<usize>() >= 4)
+}
+
+#[test]
+fn tickets_are_unique() {
+    tickets().run();
+}
