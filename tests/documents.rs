@@ -38,6 +38,7 @@ documents! {
     PageRules: "../docs/internals/rules.md",
     PageWireFormat: "../docs/internals/wire-format.md",
     PageLowLevelSimulator: "../docs/internals/low-level-simulator.md",
+    PageBareNode: "../docs/internals/bare-node.md",
     PageRosters: "../docs/internals/rosters.md",
     PageChecks: "../docs/internals/checks.md",
     Agent: "../drivers/agent/README.md",
