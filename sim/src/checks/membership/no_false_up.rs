@@ -51,7 +51,7 @@ mod tests {
     use bruit_core::MemberChange::{Down, Up};
 
     #[test]
-    fn member_that_no_other_observer_lists_must_not_be_up() {
+    fn up_for_a_member_that_no_other_observer_lists_is_detected() {
         let mut history = Fixture::new(3, "CM20");
         history.crashes(2).reports(0, Down, 3).after_secs(100);
         history.reports(1, Up, 3).assert_violation("n3 is Up, but its process ended");
