@@ -1,7 +1,7 @@
 //! Three real processes with persistent voters, under a constant load of orders.
 #![cfg(unix)]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -64,15 +64,15 @@ impl Cluster {
         }
     }
 
-    /// Reads the waiting responses, and returns the counters that have issued tickets.
-    fn collect(&mut self) -> BTreeSet<u8> {
-        let mut counters = BTreeSet::new();
+    /// Reads the waiting responses, and returns the time of each counter's first one.
+    fn collect(&mut self) -> BTreeMap<u8, Instant> {
+        let mut counters = BTreeMap::new();
         let mut buffer = [0; 1_024];
         while let Ok(len) = self.client.recv(&mut buffer) {
             let response = String::from_utf8_lossy(&buffer[..len]);
             for ticket in response.split(' ').filter(|_| !response.starts_with("error")) {
                 assert!(self.tickets.insert(ticket.to_owned()), "ticket {ticket} was issued twice");
-                counters.insert(buffer[0]);
+                counters.entry(buffer[0]).or_insert_with(Instant::now);
             }
         }
         counters
@@ -94,17 +94,15 @@ impl Cluster {
 
     fn await_all_counters(&mut self, after: &str) {
         let started = Instant::now();
-        let mut counters = BTreeSet::new();
+        let mut counters = BTreeMap::new();
         while counters.len() < 4 {
             assert!(started.elapsed() < Duration::from_secs(120), "a counter is still closed after {after}");
             self.order();
-            counters.extend(self.collect());
+            counters = self.collect().into_iter().chain(counters).collect();
         }
-        println!(
-            "all counters serve {:.1?} after {after}; {} tickets",
-            started.elapsed(),
-            self.tickets.len()
-        );
+
+        let time = *counters.values().max().unwrap() - started;
+        println!("all counters serve {time:.1?} after {after}; {} tickets", self.tickets.len());
     }
 }
 
