@@ -1,6 +1,6 @@
 //! Five voters under overload: the cluster slows down, and keeps its leader, locks and shards.
 //!
-//! Targets for goodput apply to the median of five seeds, and no seed may have an outage. With `--nocapture`,
+//! Targets for goodput apply to the median of several seeds, and no seed may have an outage. With `--nocapture`,
 //! the tests print their figures.
 
 use core::cell::RefCell;
@@ -100,11 +100,14 @@ fn network(round_trip: Duration) -> NetworkConfig {
     NetworkConfig::uniform(Link::with_delay(Delay::Constant(round_trip / 2)))
 }
 
-/// Returns the median of a measurement over [`SEEDS`].
-fn median(measure: impl FnMut(u64) -> Result<f64, Violation>) -> Result<f64, Violation> {
-    let mut values = SEEDS.into_iter().map(measure).collect::<Result<Vec<_>, _>>()?;
+/// Returns the median of a measurement over some seeds, or the lower of the two middle values.
+fn median(
+    seeds: impl IntoIterator<Item = u64>,
+    measure: impl FnMut(u64) -> Result<f64, Violation>,
+) -> Result<f64, Violation> {
+    let mut values = seeds.into_iter().map(measure).collect::<Result<Vec<_>, _>>()?;
     values.sort_by(f64::total_cmp);
-    Ok(values[values.len() / 2])
+    Ok(values[(values.len() - 1) / 2])
 }
 
 const fn put(node: Index, key: u32) -> Op {
@@ -263,7 +266,7 @@ fn one_sender_fills_its_link_without_flooding_it() -> Checked {
     let mut missed = Vec::new();
     for workload in [Workload::Broadcast, Workload::Kv] {
         for load in [1.0, 2.0, 10.0] {
-            if median(|seed| goodput(seed, workload, 1, load))? < 0.8 {
+            if median(SEEDS, |seed| goodput(seed, workload, 1, load))? < 0.8 {
                 missed.push((workload, load));
             }
         }
@@ -275,7 +278,7 @@ fn one_sender_fills_its_link_without_flooding_it() -> Checked {
 #[test]
 #[ignore = "long"]
 fn five_senders_share_their_links_without_flooding_them() -> Checked {
-    let goodput = median(|seed| goodput(seed, Workload::Broadcast, MEMBERS, 2.0))?;
+    let goodput = median(1..=10, |seed| goodput(seed, Workload::Broadcast, MEMBERS, 2.0))?;
     assert!(goodput >= 0.7, "the goodput is {goodput:.3}");
     Ok(())
 }
@@ -283,7 +286,7 @@ fn five_senders_share_their_links_without_flooding_them() -> Checked {
 #[test]
 #[ignore = "deep"]
 fn overload_from_32_senders_causes_no_failover_or_false_down() -> Checked {
-    let goodput = median(goodput_of_32_senders)?;
+    let goodput = median(SEEDS, goodput_of_32_senders)?;
     assert!(goodput >= 0.45, "the goodput is {goodput:.2}");
     Ok(())
 }

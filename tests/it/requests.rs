@@ -136,7 +136,7 @@ fn no_request_fails_at_half_of_other_lossy_links() -> Checked {
 }
 
 #[test]
-#[ignore = "fails: the known limit of rule J1"]
+#[ignore = "long"]
 fn no_long_request_fails_at_half_of_a_lossy_link() -> Checked {
     (1..=3).try_for_each(|seed| assert_no_request_fails_on_a_lossy_link(seed, 10_000, 65_000, 20))
 }

@@ -14,7 +14,7 @@ use core::ops::Range;
 use std::process::ExitCode;
 
 use network::{Network, Size};
-use verdict::Verdict;
+use verdict::{STARVED_BELOW, Verdict};
 
 const USAGE: &str = "\
 Usage: networks FIRST..END [--light] [--all]
@@ -72,8 +72,23 @@ fn main() -> ExitCode {
 
     let missed = verdicts.iter().filter(|verdict| !verdict.misses.is_empty()).count();
     let collapsed = verdicts.iter().filter(|verdict| verdict.has_collapsed).count();
-    println!("\n{} networks: {missed} missed a target, {collapsed} collapsed", verdicts.len());
+    let starved = verdicts.iter().filter(|verdict| verdict.goodput < STARVED_BELOW).count();
+    let count = verdicts.len();
+    println!(
+        "\n{count} networks: {missed} missed a target, {starved} starved a member, {collapsed} collapsed"
+    );
+    print_overloaded(&verdicts);
     ExitCode::from(u8::from(collapsed > 0 || missed * 20 > verdicts.len()))
+}
+
+fn print_overloaded(verdicts: &[Verdict]) {
+    let overloaded = || verdicts.iter().filter(|verdict| verdict.is_overloaded);
+    let count = overloaded().count();
+    if count > 0 {
+        let goodput = overloaded().map(|verdict| verdict.goodput).sum::<f64>() / count as f64;
+        let drops = overloaded().map(|verdict| verdict.drops).sum::<f64>() / count as f64;
+        println!("{count} overloaded: mean goodput {goodput:.3}, mean drops {drops:.3}");
+    }
 }
 
 fn print_worst(measure: &str, verdicts: &mut [Verdict], badness: fn(&Verdict) -> f64) {

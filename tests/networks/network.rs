@@ -34,6 +34,20 @@ pub(crate) enum Load {
     KvWrites,
     /// The last member joins, and fetches the KV store.
     Join,
+    /// Requests to a shard of the last member. Each is as long as this many messages, and counts as that many.
+    Requests(usize),
+}
+
+impl Load {
+    /// Whether every member receives the load, and not only the last one.
+    pub(crate) const fn is_for_all(self) -> bool {
+        matches!(self, Self::Broadcasts | Self::KvWrites)
+    }
+
+    /// Returns the number of messages in one submission.
+    pub(crate) const fn messages(self) -> usize {
+        if let Self::Requests(messages) = self { messages } else { 1 }
+    }
 }
 
 /// The links that have a limited rate.
@@ -127,6 +141,12 @@ impl Network {
             offered: 0.0,
         };
 
+        // This choice has its own generator, so that it does not affect the rest of a seed's network.
+        let requests = &mut Random::new(seed.rotate_left(32));
+        if network.load == Load::Broadcasts && requests.chance(0.3) {
+            network.load = Load::Requests(requests.pick(&[1, 16, 60]));
+        }
+
         // Without a bottleneck, the windows are the capacity. The last limit only bounds the CPU time.
         let factor = random.pick(&[0.3, 0.45, 0.45, 1.0, 2.0, 10.0]);
         let offered = (network.capacity() * factor).min(network.ceiling());
@@ -146,6 +166,11 @@ impl Network {
         let longest = if self.is_wan() { 5.0 } else { 2.0 };
         let start = 9.0 + 10.0 * random.fraction();
         start..start + longest * (0.1 + 0.9 * random.fraction())
+    }
+
+    /// Whether the load reaches the capacity of the bottleneck.
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.offered >= self.capacity()
     }
 
     pub(crate) fn is_wan(&self) -> bool {
@@ -195,11 +220,11 @@ impl Network {
     /// Returns how many copies of each message cross the busiest bottleneck.
     pub(crate) fn copies(&self) -> f64 {
         match self.bottleneck {
-            Some(Bottleneck { place: Place::Sender | Place::AllMembers, .. }) if self.load != Load::Join => {
+            Some(Bottleneck { place: Place::Sender | Place::AllMembers, .. }) if self.load.is_for_all() => {
                 (self.members() - 1).min(FAN_OUT) as f64
             }
             // A delegate forwards the message to the rest of its part.
-            Some(_) if self.load != Load::Join => ((self.members() - 1).div_ceil(FAN_OUT) - 1).max(1) as f64,
+            Some(_) if self.load.is_for_all() => ((self.members() - 1).div_ceil(FAN_OUT) - 1).max(1) as f64,
             Some(_) | None => 1.0,
         }
     }
@@ -215,7 +240,9 @@ impl Network {
     fn ceiling(&self) -> f64 {
         let round_trip = self.longest_round_trip() + self.noise.jitter * 2.0;
         let rate = match self.load {
-            Load::Broadcasts | Load::KvWrites => PENDING_BYTES / (round_trip * (self.hops() + 2) as f64),
+            Load::Broadcasts | Load::KvWrites | Load::Requests(_) => {
+                PENDING_BYTES / (round_trip * (self.hops() + 2) as f64)
+            }
             Load::Join => SYNC_RESPONSE_BYTES / (round_trip * 6.0),
         };
         rate / COPY_BYTES

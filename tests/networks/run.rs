@@ -5,8 +5,12 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bruit_core::kv::Cursor;
+use bruit_core::quorum::Voters;
+use bruit_core::requests::{RequestReply, ShardRequest};
+use bruit_core::shards::ShardSet;
 use bruit_core::{
-    Action, Boot, Broadcast, Command, Config, Event, MemberChange, Node, NodeId, Notice, Outbox, Time, Write,
+    Action, Boot, Broadcast, Command, Config, ElectionMode, Event, MemberChange, Node, NodeId, Notice,
+    Outbox, Time, Write,
 };
 
 use crate::links::Links;
@@ -21,6 +25,10 @@ const DRAIN_TIME: f64 = 20.0;
 /// The size of the IPv4 and UDP headers.
 const HEADER_BYTES: f64 = 28.0;
 const FIRST_PORT: u16 = 7_000;
+
+const SHARD_SET: &str = "load";
+/// A request is refused after a quarter of its timeout, which must cover an outage and the catch-up.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A message's submission time, and the time of its arrival at one member.
 #[derive(Clone, Copy)]
@@ -45,6 +53,7 @@ enum Input {
     Tick,
     Join,
     Submit,
+    Command(Box<Command>),
     /// A datagram reaches the member's link.
     Arrive(usize, Vec<u8>),
     Receive(usize, Vec<u8>),
@@ -81,6 +90,9 @@ fn seconds(time: Time) -> f64 {
 
 pub(crate) fn run(network: &Network) -> Record {
     let mut cluster = Cluster::new(network);
+    if matches!(network.load, Load::Requests(_)) {
+        cluster.open_shard();
+    }
     for member in 0..network.members() {
         let is_joiner = network.load == Load::Join && member == network.last();
         cluster.schedule(time(if is_joiner { LOAD_START } else { 0.0 }), member, Input::Join);
@@ -88,7 +100,8 @@ pub(crate) fn run(network: &Network) -> Record {
 
     // The keys that a joiner fetches are written before the bottlenecks apply.
     let start = if network.load == Load::Join { LOAD_START - LOAD_TIME - 5.0 } else { LOAD_START };
-    for offset in (0..).map(|number| f64::from(number) / network.offered).take_while(|at| *at < LOAD_TIME) {
+    let numbers = (0..).step_by(network.load.messages());
+    for offset in numbers.map(|number| f64::from(number) / network.offered).take_while(|at| *at < LOAD_TIME) {
         cluster.schedule(time(start + offset), SENDER, Input::Submit);
     }
 
@@ -107,7 +120,10 @@ pub(crate) fn run(network: &Network) -> Record {
 
 impl<'a> Cluster<'a> {
     fn new(network: &'a Network) -> Self {
-        let config = if network.is_wan() { Config::wan("networks") } else { Config::lan("networks") };
+        let mut config = if network.is_wan() { Config::wan("networks") } else { Config::lan("networks") };
+        if matches!(network.load, Load::Requests(_)) {
+            config.election.mode = ElectionMode::Lease;
+        }
 
         let mut members = Vec::new();
         for (index, id) in (0..network.members()).zip(1_u64..) {
@@ -132,6 +148,33 @@ impl<'a> Cluster<'a> {
         }
     }
 
+    /// Makes the last member the owner of one shard. It is the only voter, so that it keeps the shard in an outage.
+    fn open_shard(&mut self) {
+        let owner = self.network.last();
+        let voters = Voters::with_ids([(self.members[owner].node.id(), format!("m{owner}"))]);
+        for member in 0..self.network.members() {
+            self.command(member, Command::NewCluster);
+            self.command(member, Command::NameVoters(voters.clone()));
+        }
+
+        for (member, weight) in [(SENDER, 0), (owner, 1)] {
+            let open = Command::OpenShards(ShardSet::new(SHARD_SET, 1).weight(weight));
+            self.schedule(time(1.0), member, Input::Command(Box::new(open)));
+        }
+    }
+
+    fn take_request(&mut self, member: usize) {
+        if let Some(token) =
+            self.members[member].node.shards(SHARD_SET).and_then(|set| set.token(0, self.now))
+        {
+            self.command(member, Command::TakeRequest { set: SHARD_SET.into(), shard: 0, token });
+        }
+    }
+
+    fn command(&mut self, member: usize, command: Command) {
+        self.schedule(self.now, member, Input::Command(Box::new(command)));
+    }
+
     fn schedule(&mut self, at: Time, member: usize, input: Input) {
         self.serial += 1;
         self.agenda.insert((at.max(self.now), self.serial), (member, input));
@@ -152,6 +195,7 @@ impl<'a> Cluster<'a> {
             Input::Tick => Event::Tick,
             Input::Join if member == SENDER => Event::Command(Command::Join { seeds: Vec::new() }),
             Input::Join => Event::Command(Command::Join { seeds: vec![addr(SENDER)] }),
+            Input::Command(ref command) => Event::Command(Command::clone(command)),
             Input::Submit => Event::Command(self.next_message()),
             Input::Arrive(from, bytes) => {
                 if let Some(at) =
@@ -181,10 +225,13 @@ impl<'a> Cluster<'a> {
     /// Returns a command whose payload starts with the current time.
     fn next_message(&self) -> Command {
         let mut payload = seconds(self.now).to_le_bytes().to_vec();
-        payload.resize(PAYLOAD_BYTES, 0);
+        payload.resize(PAYLOAD_BYTES * self.network.load.messages(), 0);
 
         match self.network.load {
             Load::Broadcasts => Command::Broadcast(Broadcast::new("load", payload)),
+            Load::Requests(_) => {
+                Command::Request(ShardRequest::new(SHARD_SET, "", payload).within(REQUEST_TIMEOUT))
+            }
             Load::KvWrites | Load::Join => {
                 Command::Kv(vec![Write::put(format!("k{}", self.record.accepted), payload)])
             }
@@ -203,12 +250,22 @@ impl<'a> Cluster<'a> {
                     self.schedule(time(at), to, Input::Arrive(member, bytes.into_owned()));
                 }
             }
-            Action::Answer(Ok(_)) if is_submission => self.record.accepted += 1,
-            Action::Answer(Err(_)) => {
+            Action::Answer(Ok(_)) if is_submission => self.record.accepted += self.network.load.messages(),
+            Action::Answer(Err(_)) | Action::Notify(Notice::RequestEnded { result: Err(_), .. }) => {
                 self.record.refused_after_ramp_up += usize::from(now >= LOAD_START + RAMP_UP)
             }
             Action::Notify(Notice::Delivered { payload, .. }) => {
                 self.record.deliveries[member].push(Delivery::new(&payload, now));
+            }
+            Action::Notify(Notice::RequestWaiting { .. }) => self.take_request(member),
+            Action::Notify(Notice::RequestTaken(request)) => {
+                let delivery = Delivery::new(&request.payload, now);
+                self.record.deliveries[member]
+                    .extend(core::iter::repeat_n(delivery, self.network.load.messages()));
+
+                let reply = RequestReply::Response(Vec::new());
+                self.command(member, Command::AnswerRequest { id: request.id, reply });
+                self.take_request(member);
             }
             Action::Notify(Notice::KvChanged) => self.read_new_keys(member),
             Action::Notify(Notice::Member { change: MemberChange::Down, .. }) => self.record.marked_down += 1,

@@ -51,6 +51,13 @@ impl Node {
         self
     }
 
+    /// Makes an idle node announce only the capabilities before `first`.
+    #[cfg(test)]
+    pub(crate) fn without_capabilities_since(mut self, first: Capability) -> Self {
+        self.subsystems.membership.members.disable_capabilities_since(first);
+        self
+    }
+
     /// Makes an idle node vote and lead like a release without lock summaries and TTLs, for rolling-upgrade
     /// tests.
     #[doc(hidden)]

@@ -32,5 +32,8 @@ const JOIN_TOLERANCE: Duration = Duration::from_millis(50);
 /// Returns whether only broadcasts use this message kind. Pings and anti-entropy messages do not count,
 /// because other features use them too.
 pub(super) const fn is_broadcast_traffic(kind: Kind) -> bool {
-    matches!(kind, Kind::Publish | Kind::PublishAck | Kind::States | Kind::Request)
+    matches!(
+        kind,
+        Kind::Publish | Kind::PublishAck | Kind::States | Kind::Request | Kind::Marker | Kind::Receipt
+    )
 }

@@ -58,13 +58,10 @@ impl Sender {
             10 => self.echo(usize::from(first) % self.markers.len().max(1), paths),
             11 | 12 => self.now = self.now + millis(first),
             13 => self.now = self.now + millis(first) * u32::from(second),
-            14 => self.path.on_lost(self.path.transmissions().saturating_sub(first.into())),
+            14 => self.path.match_reverse_traffic(u64::from(first) << 14, paths),
             _ if first == u8::MAX => self.path.open_for_leave(self.now),
-            _ if first >= 240 => self.path.test_long_datagrams(),
-            _ => {
-                self.path.seed_round_trip(|| Some(millis(first)));
-                self.path.seed_jitter(millis(second));
-            }
+            _ if first >= 240 => self.path.expect_round_trip(|| millis(second)),
+            _ => self.path.seed_round_trip(|| Some(millis(first))),
         }
     }
 
@@ -86,24 +83,26 @@ impl Sender {
             self.last_tag += 1;
             self.path.on_marker(self.last_tag, now);
             self.markers.push_back((self.last_tag, now));
+        } else if has_data {
+            self.path.on_unmarked(now);
         }
         self.path.on_datagram(if has_data { size } else { SIZES[0] }, now);
     }
 
     fn echo(&mut self, index: usize, paths: usize) {
         if let Some((tag, _)) = self.markers.remove(index) {
-            self.path.on_marker_echo(tag, paths, self.now);
+            self.path.on_echo(tag, |record| record.marker.is_none(), paths, self.now);
         }
     }
 
     /// Loses all markers in the network, and then sends over a working link.
     fn assert_reopens(&mut self) {
         self.markers.clear();
-        let target = self.path.sent.bytes + RECOVERY_BYTES;
+        let target = self.path.transmissions() + RECOVERY_BYTES / SIZES[1] as u64;
 
         // Pacing can pause for a part of the round trip, which is at most the duration of the input.
         let deadline = self.now + self.now.since(Time::ZERO) + RECOVERY_TIME;
-        while self.path.passed.bytes < target {
+        while !self.path.has_passed(target) {
             let echo_at = self.markers.front().map_or(Time::MAX, |(_, sent)| *sent + ROUND_TRIP);
             let send_at = self.path.next_wake(true);
             self.now = self.now.max(echo_at.min(send_at));
@@ -112,9 +111,9 @@ impl Sender {
             if echo_at <= send_at {
                 self.echo(0, 1);
             } else {
-                let before = (self.path.sent, self.last_tag);
+                let before = (self.path.transmissions(), self.last_tag);
                 self.send(SIZES[1]);
-                let has_sent = (self.path.sent, self.last_tag) != before;
+                let has_sent = (self.path.transmissions(), self.last_tag) != before;
                 assert!(has_sent || self.path.next_wake(true) > self.now, "the path spins: {:?}", self.path);
             }
             self.path.check();

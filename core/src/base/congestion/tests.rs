@@ -1,6 +1,8 @@
 //! Paths that send as much as they may through one bottleneck.
 
-use std::vec::Vec;
+mod rules;
+
+use std::collections::BTreeSet;
 
 use super::*;
 
@@ -20,6 +22,7 @@ struct Bottleneck {
     free_at: Time,
     echoes: VecDeque<(Time, usize, u32)>,
     tags: u32,
+    arrived: BTreeSet<u32>,
 }
 
 #[derive(Debug, Default)]
@@ -42,6 +45,7 @@ impl Bottleneck {
             free_at: Time::ZERO,
             echoes: VecDeque::new(),
             tags: 0,
+            arrived: BTreeSet::new(),
         }
     }
 
@@ -53,7 +57,10 @@ impl Bottleneck {
             self.now = self.now + Duration::from_millis(1);
             while let Some(&(_, index, tag)) = self.echoes.front().filter(|echo| echo.0 <= self.now) {
                 self.echoes.pop_front();
-                self.paths[index].on_marker_echo(tag, count, self.now);
+                self.arrived.insert(tag);
+                let has_arrived =
+                    |record: &Record| record.marker.is_some_and(|tag| self.arrived.contains(&tag));
+                self.paths[index].on_echo(tag, has_arrived, count, self.now);
             }
             for index in 0..count {
                 self.send(index, &mut outcome);
@@ -78,15 +85,10 @@ impl Bottleneck {
                 outcome.longest_wait = outcome.longest_wait.max(wait);
             }
 
-            if path.needs_marker() || !has_data {
-                self.tags += 1;
-                path.on_marker(self.tags, now);
-                let arrives = fits && !(has_data && self.datagrams.is_multiple_of(self.loses_every));
-                self.echoes.extend(arrives.then_some((
-                    self.free_at.max(now) + self.round_trip,
-                    index,
-                    self.tags,
-                )));
+            self.tags += 1;
+            path.on_marker(self.tags, now);
+            if fits && !(has_data && self.datagrams.is_multiple_of(self.loses_every)) {
+                self.echoes.push_back((self.free_at.max(now) + self.round_trip, index, self.tags));
             }
         }
     }
@@ -138,7 +140,7 @@ fn traffic_to_a_silent_member_is_bounded() {
     let outcome = link.run(10);
 
     assert_eq!(u64::from(outcome.delivered), WINDOW_INITIAL.div_ceil(DATAGRAM.into()));
-    assert!(link.tags < 40, "{} markers", link.tags);
+    assert!(link.tags - outcome.delivered < 32, "{} markers", link.tags);
     assert!(link.paths[0].is_unreachable(link.now));
 }
 

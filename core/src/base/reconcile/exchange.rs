@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 use super::tree::{Fingerprints, Step};
 use super::{MEMBERS, Peer, PushResult, Table};
 use crate::base::id::NodeId;
-use crate::base::limits::CREDIT_MAX;
+use crate::base::limits::{CREDIT_MAX, FRAGMENT_BYTES};
 use crate::base::response_limit::{Allowance, ResponseLimit};
 use crate::base::time::Time;
 use crate::context::Ctx;
@@ -37,6 +37,9 @@ pub(crate) struct Exchange {
     bytes: Vec<u8>,
     #[serde(skip)]
     steps: Vec<Step>,
+    /// The encoded responses that the caller must send, in the same event, under the congestion window.
+    #[serde(skip)]
+    pub(super) deferred: Vec<Vec<u8>>,
 }
 
 /// The byte budget of one response. The peer grants it, but this node caps it per peer and interval, so
@@ -72,6 +75,7 @@ impl Exchange {
             served: ResponseLimit::new(),
             bytes: Vec::new(),
             steps: Vec::new(),
+            deferred: Vec::new(),
         }
     }
 
@@ -218,7 +222,7 @@ impl Exchange {
         }
 
         let ids: Vec<u8> = want.iter().flat_map(|id| id.0.to_le_bytes()).collect();
-        for part in ids.chunks((cx.config.short_payload_max() - wire::RECONCILE_BYTES) / 8 * 8) {
+        for part in ids.chunks(self.body_bytes_max(cx) / 8 * 8) {
             self.send(from, part, BUILD_WANT, cx);
         }
 
@@ -286,7 +290,7 @@ impl Exchange {
         cx: &mut Ctx<'_>,
         put: impl Fn(&mut Vec<u8>, R),
     ) {
-        let room = cx.config.short_payload_max() - wire::RECONCILE_BYTES;
+        let room = self.body_bytes_max(cx);
         let mut bytes = core::mem::take(&mut self.bytes);
         bytes.clear();
 
@@ -309,8 +313,29 @@ impl Exchange {
         self.bytes = bytes;
     }
 
-    fn send(&self, to: Peer, bytes: &[u8], message: BuildMessage, cx: &mut Ctx<'_>) {
+    /// Whether responses pass through the congestion window. The fingerprints of a large KV store would
+    /// otherwise fill a thin uplink, and delay the receipts for the entries (rule C16).
+    const fn is_deferred(&self) -> bool {
+        self.table == super::KV
+    }
+
+    fn body_bytes_max(&self, cx: &Ctx<'_>) -> usize {
+        // A queued message must fit the shortest datagrams of its path.
+        if self.is_deferred() {
+            FRAGMENT_BYTES
+        } else {
+            cx.config.short_payload_max() - wire::RECONCILE_BYTES
+        }
+    }
+
+    fn send(&mut self, to: Peer, bytes: &[u8], message: BuildMessage, cx: &mut Ctx<'_>) {
         let message = message(self.table, cx.config.membership.reconcile_credit, bytes);
+        if self.is_deferred() {
+            let mut encoded = Vec::new();
+            message.encode(&mut encoded);
+            return self.deferred.push(encoded);
+        }
+
         let mut datagram = cx.short_datagram(to.addr, to.id);
         let fits = datagram.push(&message);
         debug_assert!(fits, "the message fits the minimum MTU");

@@ -197,6 +197,11 @@ impl Sync {
         self.exchange.begin(tree, with, cx);
     }
 
+    /// Takes the encoded responses that the exchange has left to its caller.
+    pub(crate) fn take_deferred(&mut self) -> Vec<Vec<u8>> {
+        core::mem::take(&mut self.exchange.deferred)
+    }
+
     /// Handles a message of an exchange, as [`Exchange::on_message`] does.
     pub(crate) fn on_message(
         &mut self,

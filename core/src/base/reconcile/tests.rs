@@ -256,6 +256,7 @@ impl Side {
                     }
                     other @ (Message::Swim(_)
                     | Message::Gossip(_)
+                    | Message::Feedback(_)
                     | Message::Scuttle(_)
                     | Message::Queries(_)
                     | Message::Quorum(_)

@@ -50,6 +50,8 @@ pub(crate) enum Capability {
     /// The member is still writing its boot number to its disk, so a crash would lose its place among the
     /// founders of a roster (rule E33).
     HasUnstoredBoot,
+    /// The member responds to a `Marker` with a `Receipt` (rule C16).
+    Receipts = 20,
 }
 
 impl Capability {
@@ -83,7 +85,8 @@ impl Capabilities {
             | Capability::DirectQuery.bit()
             | Capability::Registers.bit()
             | Capability::Extended.bit()
-            | Capability::Requests.bit(),
+            | Capability::Requests.bit()
+            | Capability::Receipts.bit(),
     );
 
     /// Decodes the value of the extension. Later releases may append further bytes.

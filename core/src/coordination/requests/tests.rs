@@ -1,6 +1,7 @@
 //! Request tests with a few nodes, whose applications the tests play.
 
 mod limits;
+mod mixed_lengths;
 mod releases;
 
 use core::time::Duration;

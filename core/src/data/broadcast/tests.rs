@@ -2,6 +2,7 @@
 
 mod evictions;
 mod polls;
+mod receipts;
 mod rounds;
 mod snapshots;
 
@@ -809,7 +810,7 @@ fn excess_acks_are_split_across_messages() {
 
     let mut sent = 0;
     while queue.has_for(NodeId(2)) {
-        queue.pack(NodeId(2), &mut cache, Time::ZERO, |message| {
+        queue.pack(NodeId(2), &mut cache, Time::ZERO, |message, _| {
             let mut bytes = Vec::new();
             message.encode(&mut bytes);
             let fits = bytes.len() <= 1_200;

@@ -80,6 +80,8 @@ fn sample_messages() -> Vec<Vec<u8>> {
         publish(ForwardTask::Push { tag: 1 }, piece).into(),
         publish(ForwardTask::Collect, whole).into(),
         PublishAck::of(&progress).into(),
+        Marker { number: 1 }.into(),
+        Receipt::of(1).into(),
         States::of(Purpose::Tell, &states).into(),
         States::of(Purpose::Ask, &states).into(),
         States::of(Purpose::Answer(1), &states).into(),

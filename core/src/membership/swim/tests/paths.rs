@@ -256,7 +256,11 @@ impl Spoofer {
                             Ack { seq: ping.seq, roots: Some(ping.roots), kv: None }.into(),
                         );
                     }
-                    Message::Swim(_) | Message::Reconcile(_) | Message::Gossip(_) | Message::Scuttle(_) => {}
+                    Message::Swim(_)
+                    | Message::Reconcile(_)
+                    | Message::Gossip(_)
+                    | Message::Feedback(_)
+                    | Message::Scuttle(_) => {}
                     Message::Queries(_)
                     | Message::Quorum(_)
                     | Message::Election(_)
