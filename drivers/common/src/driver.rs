@@ -320,7 +320,7 @@ impl Driver {
         let capacity = BATCH_RECEIVERS_MAX.saturating_sub(self.batch_receivers.len());
         self.batch_receivers.extend(self.node.batch_receivers().take(capacity));
 
-        if let Some(trouble) = self.recorder.finish(out.iter().skip(first_action), &self.node, now) {
+        if let Some(trouble) = self.recorder.finish(out.iter_from(first_action), &self.node, now) {
             self.report_trouble(trouble);
         }
         self.lock_users.is_starting_leave = leave.is_some();
@@ -345,7 +345,7 @@ impl Driver {
     fn perform_actions(&mut self, out: &mut Outbox, first_action: usize) -> Option<Result<Answer, Rejected>> {
         let mut result = None;
         let mut reseed = false;
-        for action in out.iter().skip(first_action) {
+        for action in out.iter_from(first_action) {
             if let Some(simulator) = self.environment.simulator() {
                 simulator.on_action(&action);
             }

@@ -253,6 +253,9 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
         Notice::RequestWaiting { .. } => None,
         Notice::StartupWait(wait) => (detail >= Detail::Notices)
             .then(|| format!("waits for {:.1?}: {:?}", wait.remaining, wait.reason)),
+        Notice::RequestCancelled { id, .. } => {
+            (detail >= Detail::Notices).then(|| format!("learns that request {id} is cancelled"))
+        }
         Notice::RequestTaken(request) => {
             (detail >= Detail::Notices).then(|| format!("takes request {}", request.id))
         }

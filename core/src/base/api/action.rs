@@ -670,7 +670,7 @@ pub enum Notice<'a> {
         keys: usize,
     },
     /// A request waits for a shard of this member. The notice is repeated only after
-    /// [`Command::TakeRequest`](crate::Command::TakeRequest) has emptied the shard's queue.
+    /// [`Command::TakeRequest`](crate::Command::TakeRequest) has emptied the shard's queue, or has taken nothing.
     RequestWaiting {
         /// The name of the shard set.
         set: Cow<'a, str>,
@@ -708,6 +708,16 @@ pub enum Notice<'a> {
     },
     /// The event loop has probably built the [`Boot`](crate::Boot) wrongly. The first event emits this notice.
     BootMistake(BootMistake),
+    /// The sender of a taken request no longer waits: it has cancelled the request, timed out or restarted. The
+    /// application may stop the work, because a reply has no effect.
+    RequestCancelled {
+        /// The id of the taken request.
+        id: request::RequestId,
+        /// The name of the shard set.
+        set: Cow<'a, str>,
+        /// The number of the shard.
+        shard: u16,
+    },
 }
 
 impl Notice<'_> {
@@ -782,6 +792,9 @@ impl Notice<'_> {
             Self::RegistersReplaced { keys } => Notice::RegistersReplaced { keys },
             Self::RequestWaiting { set, shard } => {
                 Notice::RequestWaiting { set: Cow::Owned(set.into_owned()), shard }
+            }
+            Self::RequestCancelled { id, set, shard } => {
+                Notice::RequestCancelled { id, set: Cow::Owned(set.into_owned()), shard }
             }
             Self::RequestTaken(request) => Notice::RequestTaken(request),
             Self::StartupWait(wait) => Notice::StartupWait(wait),

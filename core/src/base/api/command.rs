@@ -388,8 +388,12 @@ pub enum Command {
     Request(ShardRequest),
     /// Gives up a request of this node, which then gets no notice. Its owner may still handle it.
     CancelRequest(request::RequestId),
-    /// Takes the oldest waiting request of a shard, if there is one, and emits it as
-    /// [`Notice::RequestTaken`](crate::Notice::RequestTaken) in the same call.
+    /// Takes a waiting request of a shard, if there is one, and emits it as
+    /// [`Notice::RequestTaken`](crate::Notice::RequestTaken) in the same call. That is the oldest request, or the
+    /// newest while the shard is overloaded.
+    ///
+    /// Nothing is taken while the expected responses of the shard's taken requests fill their budget.
+    /// [`Notice::RequestWaiting`](crate::Notice::RequestWaiting) follows when there is room again.
     ///
     /// Take a request only when its work can start. Until then, the node can hand it to the next owner, or refuse
     /// it in time for its sender to repeat it.

@@ -8,6 +8,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::base::id::NodeId;
+use crate::base::time::Time;
 use crate::error::Rejected;
 
 /// Identifies a request. Its sender and the owner that takes it see the same id, unless one of them runs a
@@ -77,6 +78,17 @@ pub struct TakenRequest {
     /// The number of the shard.
     #[serde(default)]
     pub shard: u16,
+    /// The time on this node's clock after which a response would probably arrive too late.
+    #[serde(default)]
+    pub deadline: Time,
+}
+
+impl TakenRequest {
+    /// Returns the time that is left for the response. Use it as the timeout of the requests that this one causes.
+    #[must_use]
+    pub const fn remaining(&self, now: Time) -> Duration {
+        self.deadline.since(now)
+    }
 }
 
 /// The application's reply to a request that it has taken.

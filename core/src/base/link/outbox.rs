@@ -119,7 +119,20 @@ impl Outbox {
 
     /// Iterates over the actions in order. They borrow their bytes from the outbox.
     pub fn iter(&self) -> impl Iterator<Item = Action<'_>> {
-        self.entries.iter().map(|entry| match entry {
+        self.iter_from(0)
+    }
+
+    /// Iterates over the destination and the bytes of each [`Action::Send`], without copying any notice.
+    pub fn datagrams(&self) -> impl Iterator<Item = (SocketAddr, &[u8])> {
+        self.entries.iter().filter_map(|entry| {
+            if let Entry::Send { to, bytes } = entry { Some((*to, &self.arena[bytes.clone()])) } else { None }
+        })
+    }
+
+    /// Iterates over the actions from the index `first` on. Unlike `iter().skip(first)`, this does not copy the
+    /// earlier notices.
+    pub fn iter_from(&self, first: usize) -> impl Iterator<Item = Action<'_>> {
+        self.entries.iter().skip(first).map(|entry| match entry {
             Entry::Send { to, bytes } => Action::Send { to: *to, bytes: self.bytes(bytes) },
             Entry::Answer(answer) => Action::Answer(answer.clone()),
             Entry::Notify(notice) => Action::Notify(notice.clone()),

@@ -5,6 +5,7 @@ use core::time::Duration;
 use super::protocol::Protocol;
 use super::routes::Destination;
 use super::stats::RequestStats;
+use crate::api::request::RequestId;
 use crate::base::time::Time;
 
 /// A read-only view of the requests that a node sends and receives, returned by
@@ -33,6 +34,13 @@ impl<'a> View<'a> {
         self.protocol.map_or(0, |protocol| protocol.owner.waiting())
     }
 
+    /// Returns whether a request that this node has taken still needs its reply. That ends with the reply, or
+    /// with [`Notice::RequestCancelled`](crate::Notice::RequestCancelled).
+    #[must_use]
+    pub fn awaits_reply(self, id: RequestId) -> bool {
+        self.protocol.is_some_and(|protocol| protocol.owner.is_taken(id))
+    }
+
     /// Returns the bytes that count towards the four budgets of `limits::REQUEST_BUDGET_BYTES`.
     #[must_use]
     pub fn bytes(self) -> usize {
@@ -42,7 +50,7 @@ impl<'a> View<'a> {
     }
 
     /// Returns whether the application should pass [`Command::TakeRequest`](crate::Command::TakeRequest) for a
-    /// shard. That command finds nothing if the requests have expired since.
+    /// shard. That command finds nothing if the requests have expired since, or if a response would have no room.
     #[must_use]
     pub fn has_request(self, set: &str, shard: u16) -> bool {
         let destination = Destination::Shard { set: set.into(), shard };

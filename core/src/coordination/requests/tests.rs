@@ -1,7 +1,9 @@
 //! Request tests with a few nodes, whose applications the tests play.
 
+mod abandoned;
 mod limits;
 mod releases;
+mod responses;
 
 use core::time::Duration;
 use std::collections::BTreeMap;

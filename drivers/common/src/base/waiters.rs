@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
 use bruit_core::Notice;
+use bruit_core::requests::RequestId;
 
 /// The part of a node that a caller waits for. The stop of the node concerns every topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,6 +35,8 @@ pub enum Topic {
     Requests(String, u16),
     /// Only the stop.
     End,
+    /// The cancellation of a taken request.
+    Cancellation(RequestId),
 }
 
 /// The waiters of one node. They have their own mutex, so a [`Waiter`] can be dropped while the driver is

@@ -90,7 +90,7 @@ impl Driver {
         }
     }
 
-    /// Takes the oldest request for an ownership. From now on, no other task can get that request.
+    /// Takes the next request for an ownership. From now on, no other task can get that request.
     pub(crate) fn take_request(
         &mut self,
         set: &str,
@@ -111,6 +111,11 @@ impl Driver {
         match notice {
             Notice::RequestWaiting { set, shard } if self.shard_users.has_handle(&set) => {
                 self.waiters.wake(&Topic::Requests(set.into_owned(), shard));
+            }
+            Notice::RequestCancelled { id, ref set, .. } => {
+                // A request can outlive the handle of its set.
+                self.waiters.wake(&Topic::Cancellation(id));
+                return (!self.shard_users.has_handle(set)).then_some(notice);
             }
             Notice::RequestTaken(request) if self.request_callers.is_taking => {
                 self.request_callers.taken = Some(request);

@@ -1,15 +1,21 @@
 //! A request that has reached the task of a shard, and the caller's side of one.
 
 use std::fmt;
-use std::sync::Arc;
-use std::time::Duration;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::{Arc, MutexGuard};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
 
-use bruit_core::Command;
 use bruit_core::requests::{RequestId, RequestReply, ShardRequest, TakenRequest};
+use bruit_core::{Command, Time};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::base::oneshot::Call;
+use crate::base::waiters::Topic;
+use crate::driver::Driver;
 use crate::error::json::{from_json, to_json};
 use crate::error::{RequestError, ValueError};
 use crate::handle::shared::{Shared, WakeUp};
@@ -46,12 +52,31 @@ impl<W: WakeUp> Drop for CancelOnDrop<'_, W> {
 /// Hides the driver's type from [`Request`].
 trait Responder: Send + Sync {
     fn reply(&self, id: RequestId, reply: RequestReply);
+    fn driver(&self) -> MutexGuard<'_, Driver>;
+    fn now(&self) -> Time;
 }
 
 impl<W: WakeUp> Responder for Shared<W> {
     fn reply(&self, id: RequestId, reply: RequestReply) {
         // An error means that the node has stopped. The requester then reports an unknown outcome.
         let _ = self.command(Command::AnswerRequest { id, reply });
+    }
+
+    fn driver(&self) -> MutexGuard<'_, Driver> {
+        self.lock()
+    }
+
+    fn now(&self) -> Time {
+        self.clock().now()
+    }
+}
+
+/// Wakes a thread that blocks on a future.
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
     }
 }
 
@@ -89,6 +114,59 @@ impl Request {
     /// Fails if the payload is not valid JSON for `T`.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, ValueError> {
         from_json(self.payload())
+    }
+
+    /// Returns the time that is left for the response. Use it as the timeout of the requests that this one causes.
+    #[doc(alias = "deadline")]
+    #[must_use]
+    pub fn remaining(&self) -> Duration {
+        self.taken.remaining(self.responder().now())
+    }
+
+    /// Returns whether a response would have no effect, because the requester has dropped its future, timed out or
+    /// restarted, or because this member has stopped.
+    #[must_use]
+    pub fn is_cancelled(&self) -> bool {
+        self.is_cancelled_in(&self.responder().driver())
+    }
+
+    /// Waits until the request [is cancelled](Self::is_cancelled). This method is cancel safe, and works on any
+    /// runtime. A thread uses [`blocking_cancelled`](Self::blocking_cancelled).
+    pub async fn cancelled(&self) {
+        let waiter = self.responder().driver().waiters.add(Topic::Cancellation(self.taken.id));
+        poll_fn(|cx| {
+            let driver = self.responder().driver();
+            if self.is_cancelled_in(&driver) {
+                return Poll::Ready(());
+            }
+
+            waiter.register(cx.waker());
+            Poll::Pending
+        })
+        .await;
+    }
+
+    /// Blocks the thread for up to `within` until the request [is cancelled](Self::is_cancelled), and returns
+    /// whether it is. An async task must use [`cancelled`](Self::cancelled) instead.
+    #[must_use]
+    pub fn blocking_cancelled(&self, within: Duration) -> bool {
+        let started = Instant::now();
+        let waker = Waker::from(Arc::new(Unpark(thread::current())));
+        let mut cancelled = pin!(self.cancelled());
+
+        while cancelled.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+            let Some(left) = within.checked_sub(started.elapsed()) else { return false };
+            thread::park_timeout(left);
+        }
+        true
+    }
+
+    fn is_cancelled_in(&self, driver: &Driver) -> bool {
+        driver.is_stopped() || !driver.node().requests().awaits_reply(self.taken.id)
+    }
+
+    fn responder(&self) -> &dyn Responder {
+        self.responder.as_deref().expect("a reply consumes the request")
     }
 
     /// Sends the response. If it exceeds 64 KiB, the requester gets [`RequestError::Failed`] instead.

@@ -21,7 +21,7 @@ use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use bruit_core::wire::Kind;
-use bruit_core::{Action, Answer, Command, Event, Node, NodeId, Outbox, PingId, Rejected, Slot, Time};
+use bruit_core::{Answer, Command, Event, Node, NodeId, Outbox, PingId, Rejected, Slot, Time};
 
 use crate::base::clock::Clock;
 use crate::base::trouble::Trouble;
@@ -69,6 +69,8 @@ pub struct Shared<W> {
     /// the port bound.
     send_socket: Mutex<Option<Arc<NodeSocket>>>,
     waiters: Waiters,
+    /// An empty outbox for the next command, so that a long message does not grow a new one.
+    spare_outbox: Mutex<Outbox>,
     new_port: NewPort,
     /// How long a temporary port stays open for replies.
     join_interval: Duration,
@@ -111,6 +113,7 @@ impl<W: WakeUp> Shared<W> {
             reading_thread: Mutex::new(None),
             socket: socket.detached(),
             send_socket: Mutex::new(Some(Arc::new(socket))),
+            spare_outbox: Mutex::default(),
             new_port: NewPort::default(),
             join_interval,
             wake_up,
@@ -287,7 +290,7 @@ impl<W: WakeUp> Shared<W> {
         mut driver: MutexGuard<'_, Driver>,
         change: impl FnOnce(&mut Driver, &mut Outbox) -> R,
     ) -> R {
-        let mut out = Outbox::new();
+        let mut out = std::mem::take(&mut *lock(&self.spare_outbox));
         let result = panic::catch_unwind(AssertUnwindSafe(|| change(&mut driver, &mut out)));
         let result = result.unwrap_or_else(|cause| {
             // The panic unwinds only this thread, so end the event loop explicitly. That releases the socket
@@ -298,6 +301,7 @@ impl<W: WakeUp> Shared<W> {
 
         let must_wake = driver.claim_wake_up();
         self.end_step(driver, &mut out);
+        *lock(&self.spare_outbox) = out;
         if must_wake {
             self.wake_up.wake_loop();
         }
@@ -325,9 +329,7 @@ impl<W: WakeUp> Shared<W> {
 
     /// Sends the datagrams of `out`. Datagrams to an address in `batched` are sent in batches.
     fn send_all(&self, socket: &NodeSocket, out: &Outbox, batched: &[SocketAddr]) {
-        let datagram =
-            |action| if let Action::Send { to, bytes } = action { Some((to, bytes)) } else { None };
-        let mut sends = out.iter().filter_map(datagram).peekable();
+        let mut sends = out.datagrams().map(|(to, bytes)| (to, Cow::Borrowed(bytes))).peekable();
         while let Some((to, first)) = sends.next() {
             let mut batch = GsoBatch::new(to, first);
             while let Some((_, bytes)) = sends.next_if(|(to, bytes)| batch.can_append(*to, bytes)) {

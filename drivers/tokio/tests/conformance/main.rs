@@ -99,6 +99,7 @@ conformance! {
     requests::concurrent_requests_are_in_flight_together,
     requests::each_request_is_handled_once_during_hand_overs,
     requests::a_failed_request_tells_whether_it_may_have_been_handled,
+    requests::a_task_learns_the_deadline_and_the_end_of_its_request,
     monitoring::readiness_and_metrics_follow_the_member,
     monitoring::a_removed_member_reports_why_it_has_stopped,
     registers::concurrent_register_updates_lose_no_increment,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 use std::time::Duration;
 
@@ -52,6 +52,13 @@ impl Tasks {
         match self {
             Self::Udp(tasks) => tasks.request_within(key, payload, within),
             Self::Tokio(tasks, runtime) => runtime.block_on(tasks.request_within(key, payload, within)),
+        }
+    }
+
+    fn request_json(&self, within: Duration) -> Result<u64, RequestError> {
+        match self {
+            Self::Udp(tasks) => tasks.request_json_within("key", &1, within),
+            Self::Tokio(tasks, runtime) => runtime.block_on(tasks.request_json_within("key", &1, within)),
         }
     }
 
@@ -157,4 +164,30 @@ pub(crate) fn a_failed_request_tells_whether_it_may_have_been_handled(kinds: [Dr
     assert!(matches!(too_long, Err(RequestError::Rejected(Rejected::Oversized { .. }))), "{too_long:?}");
     b.stop();
     assert_eq!(ask("k"), Err(RequestError::Rejected(Rejected::Stopped)));
+}
+
+pub(crate) fn a_task_learns_the_deadline_and_the_end_of_its_request(kinds: [DriverKind; 3]) {
+    let [a, b, _c] = cluster(kinds, &MemoryNetwork::new());
+    let (inbox, taken) = mpsc::channel();
+    let _owner = Tasks::spawn(&a, 1, move |request| drop(inbox.send(request)));
+    let client = Tasks::spawn(&b, 0, echo);
+    let short = Duration::from_secs(2);
+
+    thread::scope(|scope| {
+        let callers = scope.spawn(|| [TIMEOUT, short].map(|within| client.request_json(within)));
+
+        let patient = taken.recv_timeout(TIMEOUT).expect("the request arrives");
+        assert!(!patient.blocking_cancelled(Duration::from_millis(1)));
+        assert!(!patient.remaining().is_zero());
+        patient.respond_json(&2);
+
+        let hasty = taken.recv_timeout(TIMEOUT).expect("the request arrives");
+        assert!(hasty.remaining() <= short);
+        let waiter =
+            thread::spawn(move || hasty.blocking_cancelled(Duration::MAX) && hasty.remaining().is_zero());
+        until("the task is woken", || waiter.is_finished());
+
+        assert!(waiter.join().expect("no panic"));
+        assert_eq!(callers.join().expect("no panic"), [Ok(2), Err(RequestError::Unknown)]);
+    });
 }

@@ -93,7 +93,8 @@ macro_rules! shard_methods {
         ///
         /// The request waits up to ten seconds, also through a hand-over, and is **handled at most once**. The
         /// key and the payload together have at most 64 KiB, and so has the response. Concurrent requests are
-        /// unordered. If a future is dropped, its request is cancelled unless the task has taken it.
+        /// unordered. If a future is dropped, its request is [cancelled](crate::Request::is_cancelled), but a task
+        /// may already have taken it.
         ///
         /// With a member of release 0.1.4 at either end or in between, the limits are 900 and 1,024 bytes, and 8
         /// requests in flight to one owner.
@@ -140,9 +141,23 @@ macro_rules! shard_methods {
             key: impl AsRef<[u8]>,
             payload: &(impl $crate::Serialize + ?Sized),
         ) -> Result<T, $crate::RequestError> {
+            self.request_json_within(key, payload, $crate::udp::REQUEST_TIMEOUT)$(.$await)?
+        }
+
+        /// Sends a request like [`request_json`](Self::request_json), and waits up to `within`.
+        ///
+        /// # Errors
+        ///
+        /// Fails like `request_json`.
+        pub $($async)? fn request_json_within<T: $crate::DeserializeOwned>(
+            &self,
+            key: impl AsRef<[u8]>,
+            payload: &(impl $crate::Serialize + ?Sized),
+            within: std::time::Duration,
+        ) -> Result<T, $crate::RequestError> {
             let invalid = |error: $crate::ValueError| $crate::RequestError::Json(error.to_string());
             let payload = $crate::to_json(&payload).map_err(invalid)?;
-            $crate::from_json(&self.request(key, payload)$(.$await)??).map_err(invalid)
+            $crate::from_json(&self.request_within(key, payload, within)$(.$await)??).map_err(invalid)
         }
     };
     (@shard) => {

@@ -104,9 +104,10 @@ fn classify(notice: &Notice<'_>) -> Classification {
         Notice::KvReturned { .. } => ("kv-returned", Store, WARN),
         Notice::KvNotHandedOver { .. } => ("kv-left", Store, WARN),
         Notice::KvForgetful { .. } => ("kv-forgetful", Store, WARN),
-        Notice::RequestWaiting { .. } | Notice::RequestTaken(_) | Notice::RequestEnded { .. } => {
-            ("request", Store, DEBUG)
-        }
+        Notice::RequestWaiting { .. }
+        | Notice::RequestTaken(_)
+        | Notice::RequestCancelled { .. }
+        | Notice::RequestEnded { .. } => ("request", Store, DEBUG),
         Notice::Administered { .. } => ("request", Quorum, DEBUG),
         Notice::Register { .. } => ("register", Store, DEBUG),
         Notice::RegisterState(RegisterState::Serving) => ("registers", Store, INFO),

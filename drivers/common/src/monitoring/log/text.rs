@@ -288,6 +288,7 @@ fn register_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Optio
         Notice::RequestWaiting { set, shard } => {
             format!("a request waits for shard {shard} of {}", quoted(set))
         }
+        Notice::RequestCancelled { id, .. } => format!("request {id} cancelled"),
         Notice::RequestTaken(request) => format!("request {} taken", request.id),
         Notice::RequestEnded { id, result: Ok(_) } => format!("request {id} succeeded"),
         Notice::RequestEnded { id, result: Err(_) } => format!("request {id} has no response"),
