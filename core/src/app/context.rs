@@ -210,10 +210,20 @@ impl<'a> Context<'a> {
         Ok(id)
     }
 
-    /// Takes the oldest request that waits for a shard of this member. No [`Notice::RequestTaken`] follows.
+    /// Gives up a request of this member, which then gets no notice. Its owner may still handle it.
+    pub fn cancel_request(&mut self, id: requests::RequestId) {
+        // Ignore the result, because only a stopped node rejects this command.
+        drop(self.command(Command::CancelRequest(id)));
+    }
+
+    /// Takes a request that waits for a shard of this member: the oldest, or under overload the newest. No
+    /// [`Notice::RequestTaken`] follows.
     ///
-    /// [`Notice::RequestWaiting`] is repeated only after the queue was empty, so call this method again whenever the
-    /// shard can take more work.
+    /// [`Notice::RequestWaiting`] is repeated only after the queue was empty or this method has returned `None`, so
+    /// call it again whenever the shard can take more work.
+    ///
+    /// `request.remaining(cx.now())` is the time that is left for the reply. [`Notice::RequestCancelled`] reports
+    /// that the sender no longer waits.
     pub fn take_request(&mut self, set: &str, shard: u16) -> Option<TakenRequest> {
         let token = self.shard_token(set, shard)?;
         let earlier = self.backend.notices().len();

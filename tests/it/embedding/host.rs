@@ -86,7 +86,7 @@ fn hosts_join_exchange_datagrams_and_leave() {
 }
 
 #[test]
-fn a_taken_request_names_its_set_and_shard() {
+fn a_taken_request_names_its_shard_and_reports_its_cancellation() {
     let set = ShardSet::new("set", 4);
     let key = (0..).map(|byte| [byte]).find(|key| set.shard_of(key) == 3).expect("a key");
     let mut hosts = [start(builder("a").voters(["a"]).new_cluster().notices_max(1))];
@@ -97,6 +97,11 @@ fn a_taken_request_names_its_set_and_shard() {
     run_until(&mut hosts, |hosts| count(&hosts[0], "RequestWaiting") == 1);
     let request = hosts[0].call(|_, cx| cx.take_request("set", 3)).expect("a request waits");
     assert_eq!((&*request.set, request.shard, count(&hosts[0], "RequestTaken")), ("set", 3, 0));
+
+    let remaining = hosts[0].call(|_, cx| request.remaining(cx.now()));
+    assert!(!remaining.is_zero() && remaining <= ShardRequest::TIMEOUT);
+    hosts[0].call(|_, cx| cx.cancel_request(request.id));
+    run_until(&mut hosts, |hosts| count(&hosts[0], "RequestCancelled") == 1);
 
     // A write without a state directory stops the member, which ends its tokens.
     hosts[0].call(|_, cx| cx.write("file", "content"));
