@@ -41,7 +41,7 @@ fn assert_all_arrive_within_the_budget(config: &Config, count: usize, bytes: usi
             ended += 1;
         }
     }
-    std::println!("PEAK {peak}");
+
     assert!(peak <= 2 * budget::free(0, config), "{peak} bytes");
 }
 
@@ -53,7 +53,7 @@ fn takes_of_a_small_device_wait_for_room_for_their_responses() {
 #[test]
 #[ignore = "long"]
 fn many_takes_wait_for_room_for_their_responses() {
-    assert_all_arrive_within_the_budget(&Config::lan("test"), 600, 65_000);
+    assert_all_arrive_within_the_budget(&Config::lan("test"), 1_000, 65_000);
 }
 
 #[test]
