@@ -113,10 +113,12 @@ impl Driver {
         Ok(())
     }
 
-    /// Releases a lock or cancels the request. The next local user queues behind the other members.
+    /// Releases a lock or cancels the request. After a release, the next local user queues behind the other members.
     pub fn end_lock(&mut self, name: &str, user: u64, out: &mut Outbox) {
+        let was_waiting = matches!(self.lock_state(name, user), Some(LockState::Waiting { .. }))
+            && !self.lock_users.stopping.contains_key(name);
         let Some(queue) = self.lock_users.queues.get_mut(name) else { return };
-        let was_first = queue.front().is_some_and(|first| first.number == user);
+        let first = queue.front().copied().filter(|first| first.number == user);
         queue.retain(|other| other.number != user);
 
         let next = queue.front().copied();
@@ -124,8 +126,15 @@ impl Driver {
             self.lock_users.queues.remove(name);
         }
 
+        // The next user inherits a request that still waits. If each user started afresh, a queue of users that give
+        // up would restart the request faster than the leader can grant it.
+        let is_inherited = was_waiting && next.map(|next| next.terms) == first.map(|first| first.terms);
+
         // If the node rejects the next user's request, that user retries in `request_lock_again`.
-        if was_first && next.is_none_or(|next| self.request_lock(name, next.terms, out).is_err()) {
+        if first.is_some()
+            && !is_inherited
+            && next.is_none_or(|next| self.request_lock(name, next.terms, out).is_err())
+        {
             self.unlock(name, out);
         }
         self.waiters.wake(&Topic::Lock(name.to_owned()));

@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use bruit_core::locks::LockState;
 use bruit_tokio::{AcquireError, Rejected, StartError};
 use tokio::runtime;
 
@@ -88,6 +89,28 @@ pub(crate) fn a_lock_has_only_one_holder_at_a_time(kinds: [DriverKind; 3]) {
     drop(remote);
     let local_token = local.wait(TIMEOUT).expect("the last waiter gets the lock");
     assert!(first_token < remote_token && remote_token < local_token);
+}
+
+pub(crate) fn a_lock_waiter_that_gives_up_leaves_its_turn_to_the_next_local_one(kinds: [DriverKind; 3]) {
+    let [a, b, c] = cluster(kinds, &["a"]);
+    let held = request(&a);
+    held.wait(TIMEOUT).expect("the lock is free");
+
+    let [impatient, patient, later] = [&b, &b, &c].map(|node| {
+        let lock = request(node);
+        until("the leader has queued the request", || {
+            node.read(|node| {
+                matches!(node.locks().state("job"), Some(LockState::Waiting { holder: Some(_) }))
+            })
+        });
+        lock
+    });
+
+    drop(impatient);
+    assert_eq!(patient.wait(LEASE / 4), None);
+    drop(held);
+    patient.wait(TIMEOUT).expect("the oldest waiter is next");
+    assert_eq!(later.wait(Duration::ZERO), None);
 }
 
 pub(crate) fn a_leaving_member_keeps_a_lock_until_the_lock_handle_is_dropped(kinds: [DriverKind; 3]) {

@@ -77,6 +77,7 @@ conformance! {
     voters::a_voter_change_just_after_a_crash_is_refused,
     voters::a_member_keeps_its_vote_if_the_removal_times_out,
     locks::a_lock_has_only_one_holder_at_a_time,
+    locks::a_lock_waiter_that_gives_up_leaves_its_turn_to_the_next_local_one,
     stopping::a_stop_or_a_drop_persists_the_delayed_writes,
     stopping::a_voter_with_a_state_directory_stores_its_votes_unless_it_opts_out,
     stopping::subscriptions_end_only_after_the_last_disk_write,
