@@ -1,8 +1,10 @@
 //! Request tests with a few nodes, whose applications the tests play.
 
+mod abandoned;
 mod limits;
 mod mixed_lengths;
 mod releases;
+mod responses;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
