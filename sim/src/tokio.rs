@@ -50,9 +50,14 @@ use core::marker::PhantomData;
 use core::ops::{Deref, Range, RangeInclusive};
 use core::time::Duration;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use bruit_core::Time;
+use bruit_driver::Schedule;
 
 use crate::faults::Kind;
 use crate::kernel::{Check, Cluster, Happening, SharedState};
+use crate::process::WallClock;
 use crate::testing::Failure;
 use crate::testing::options::intern;
 use crate::testing::properties::without_message;
@@ -328,6 +333,18 @@ impl<S: 'static> Test<S> {
     /// round trip between your hosts.
     pub const fn link_delay(mut self, delay: Duration) -> Self {
         self.inner.settings.link_delay = Some(delay);
+        self
+    }
+
+    /// Sets the hosts' wall clocks so that a schedule is due this long after the start of each run. The test of
+    /// a nightly job then takes no night.
+    ///
+    /// A new schedule has no past, so the time must exceed the [warm-up](Self::warm_up). With the default
+    /// settings, 40 s falls into the faults.
+    pub fn due_after(mut self, schedule: &Schedule, time: Duration) -> Self {
+        let unshifted = UNIX_EPOCH + Duration::from_nanos(WallClock::Right.nanos(Time::ZERO + time, 0));
+        let offset = schedule.next_after(unshifted).duration_since(unshifted).unwrap_or_default();
+        self.inner.settings.wall_offset_nanos = offset.as_nanos().try_into().unwrap_or(u64::MAX);
         self
     }
 

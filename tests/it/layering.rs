@@ -39,6 +39,7 @@ const DRIVER_LAYERS: [&str; 14] = [
     "error",
     "platform",
     "options",
+    "schedule",
     "subscriptions",
     "monitoring",
     "driver",

@@ -8,6 +8,7 @@ mod invoices;
 mod planted_bugs;
 #[expect(unreachable_pub, reason = "the file is a library that knows nothing of the simulator")]
 mod scheduler;
+mod schedules;
 mod tasks;
 
 use std::hash::{DefaultHasher, Hash, Hasher};

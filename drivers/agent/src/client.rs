@@ -10,5 +10,6 @@ pub(crate) mod query;
 mod quota;
 pub(crate) mod registers;
 pub(crate) mod run;
+mod schedules;
 pub(crate) mod text;
 pub(crate) mod writes;

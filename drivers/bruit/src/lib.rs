@@ -16,6 +16,7 @@
 //! | Detect the minority side of a partition | [`Bruit::quorum_state`] |
 //! | Elect a leader, with failover and fencing tokens | [`Builder::voters`], [`Bruit::token`] |
 //! | Run a job on one member at a time | [`Bruit::spawn_singleton`], [`Bruit::acquire`] |
+//! | Run a job on time, like cron | [`Bruit::spawn_schedule`], [`Schedule`] |
 //! | Spread work over the members, with one owner per shard | [`Bruit::spawn_shards`], [`ShardSet`] |
 //! | Send a request to the owner of a key | [`ShardTasks::request`], [`Shard::next_request`] |
 //! | Keep a checkpoint or a counter, with compare-and-set | [`Bruit::registers`], [`Shard::registers`] |
@@ -37,6 +38,7 @@
 //!
 //! - `udp` (default): the blocking API, at the root of the crate.
 //! - `tokio`: the async API, in the module `tokio`.
+//! - `cron`: `Schedule::cron`, for crontab expressions with time zones.
 //! - `guides`: adds the manual to this documentation, as the module `guides`. It starts with a tutorial.
 #![forbid(unsafe_code)]
 
@@ -49,8 +51,8 @@ pub use bruit_udp::*;
 pub use bruit_udp::{
     Admin, Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, LiveViews, Lock, Member,
     Message, Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request, Responses,
-    Shard, ShardSet, ShardTasks, Shards, Singleton, SingletonTask, TaskResult, Views, coordination, core,
-    data, diagnostics, errors, host, membership, messaging, settings, transport,
+    Run, Schedule, Shard, ShardSet, ShardTasks, Shards, Singleton, SingletonTask, TaskResult, Views,
+    coordination, core, data, diagnostics, errors, host, membership, messaging, settings, transport,
 };
 
 /// The Tokio driver. Its API mirrors the blocking driver at the crate root.
@@ -66,9 +68,9 @@ pub mod tokio {
     pub use bruit_tokio::{
         Admin, Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, LiveViews, Lock, Member,
         Message, Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request, Responses,
-        Runtime, RuntimeGuard, Shard, ShardSet, ShardTasks, Shards, Singleton, SingletonTask, TaskResult,
-        Views, Watch, coordination, core, data, diagnostics, errors, membership, messaging, settings,
-        transport, use_runtime,
+        Run, Runtime, RuntimeGuard, Schedule, Shard, ShardSet, ShardTasks, Shards, Singleton, SingletonTask,
+        TaskResult, Views, Watch, coordination, core, data, diagnostics, errors, membership, messaging,
+        settings, transport, use_runtime,
     };
 }
 

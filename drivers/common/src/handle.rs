@@ -5,6 +5,7 @@ pub(crate) mod lock;
 pub(crate) mod methods;
 pub(crate) mod registers;
 pub(crate) mod request;
+mod schedule;
 pub(crate) mod shards;
 pub(crate) mod shared;
 pub(crate) mod singleton;

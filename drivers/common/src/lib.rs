@@ -41,6 +41,8 @@ mod monitoring;
 #[doc(hidden)]
 pub mod options;
 mod platform;
+#[doc(hidden)]
+pub mod schedule;
 #[cfg(feature = "udp")]
 mod setup;
 #[cfg(feature = "udp")]
@@ -88,6 +90,8 @@ pub use monitoring::stop::StopReason;
 pub use platform::entropy::new_key;
 pub use platform::memory::MemoryNetwork;
 pub use platform::runtime::{Runtime, Socket, Waiting};
+#[doc(inline)]
+pub use schedule::{RunState, Schedule, ScheduleError, ScheduleStatus};
 pub use subscriptions::follow::{Follower, KvFollower, KvUpdate, StoreUpdate};
 pub use subscriptions::messages::{Message, Messages};
 pub use subscriptions::notices::{

@@ -107,6 +107,7 @@ pub mod exports {
     pub use crate::platform::entropy::new_key;
     pub use crate::platform::memory::MemoryNetwork;
     pub use crate::platform::runtime::{Socket, Waiting};
+    pub use crate::schedule::{RunState, Schedule, ScheduleError, ScheduleStatus};
     pub use crate::subscriptions::follow::{KvUpdate, StoreUpdate};
     pub use crate::subscriptions::messages::Message;
     pub use crate::subscriptions::notices::{DriverNotice, RecvError};
@@ -136,7 +137,7 @@ macro_rules! public_names {
         #[doc(inline)]
         pub use $crate::udp::exports::{
             Config, DriverNotice, Expect, Layers, Member, Message, Metrics, NodeId, Notice, Query, Readiness,
-            Request, ShardSet, TaskResult, core,
+            Request, Schedule, ShardSet, TaskResult, core,
         };
 
         /// The settings of a node, and its encryption keys.
@@ -182,7 +183,7 @@ macro_rules! public_names {
             #[doc(inline)]
             pub use $crate::udp::exports::{
                 Leadership, LockLine, LockState, NodeStatus, QuorumState, Reason, Roster, RosterChange,
-                RosterVersion, Rule, Seat, ShardChange, ShardsState,
+                RosterVersion, Rule, RunState, ScheduleStatus, Seat, ShardChange, ShardsState,
             };
         }
 
@@ -191,8 +192,8 @@ macro_rules! public_names {
             #[doc(inline)]
             pub use $crate::udp::exports::{
                 AcquireError, AdminError, ConfigError, JoinError, RecvError, RegisterError,
-                RegisterErrorKind, Rejected, RequestError, RotateError, StartError, StopReason, Trouble,
-                ValueError,
+                RegisterErrorKind, Rejected, RequestError, RotateError, ScheduleError, StartError,
+                StopReason, Trouble, ValueError,
             };
         }
 

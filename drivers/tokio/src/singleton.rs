@@ -16,7 +16,7 @@ use crate::wake::{TaskWakeUp, wait};
 /// The handle that the task of [`Bruit::spawn_singleton`] receives while this member holds the lock.
 #[derive(Clone, Debug)]
 pub struct Singleton {
-    inner: SingletonTurn<TaskWakeUp>,
+    pub(crate) inner: SingletonTurn<TaskWakeUp>,
 }
 
 impl Singleton {
@@ -90,7 +90,7 @@ impl Bruit {
     /// # Panics
     ///
     /// Panics outside a Tokio runtime.
-    #[doc(alias = "leader task", alias = "cron")]
+    #[doc(alias = "leader task")]
     pub fn spawn_singleton<F>(
         &self,
         name: impl Into<String>,

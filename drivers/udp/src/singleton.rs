@@ -16,7 +16,7 @@ use crate::wake::{ThreadWakeUp, wait};
 /// The handle that the task of [`Bruit::spawn_singleton`] receives while this member holds the lock.
 #[derive(Clone, Debug)]
 pub struct Singleton {
-    inner: SingletonTurn<ThreadWakeUp>,
+    pub(crate) inner: SingletonTurn<ThreadWakeUp>,
 }
 
 impl Singleton {
@@ -101,7 +101,7 @@ impl Bruit {
     /// # Panics
     ///
     /// Panics if the operating system cannot start a thread.
-    #[doc(alias = "leader task", alias = "cron")]
+    #[doc(alias = "leader task")]
     pub fn spawn_singleton(
         &self,
         name: impl Into<String>,

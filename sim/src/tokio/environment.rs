@@ -11,6 +11,8 @@ pub(super) struct HostSettings {
     pub(super) variables: BTreeMap<String, String>,
     pub(super) request_delay_max: Duration,
     pub(super) link_delay: Option<Duration>,
+    /// The nanoseconds that are added to the wall clocks of all hosts.
+    pub(super) wall_offset_nanos: u64,
     /// The interval at which a runtime is polled, because Tokio does not expose its next deadline.
     pub(super) timer_resolution: Duration,
 }
@@ -21,6 +23,7 @@ impl Default for HostSettings {
             variables: BTreeMap::new(),
             request_delay_max: Duration::ZERO,
             link_delay: None,
+            wall_offset_nanos: 0,
             timer_resolution: Duration::from_millis(10),
         }
     }

@@ -245,7 +245,8 @@ impl Process for Service {
         }
 
         let mut state = self.machine.state();
-        state.wall_nanos = io.host.wall.nanos(io.now, io.host.boots);
+        state.wall_nanos =
+            io.host.wall.nanos(io.now, io.host.boots).saturating_add(self.world.settings.wall_offset_nanos);
         state.update_disk(|| io.is_writing());
         drop(state);
 

@@ -229,6 +229,22 @@ pub(crate) enum ClientCommand {
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
+    /// Run a command on time, on one member, like cron.
+    ///
+    /// Keep the same command line running on every host that may run the job. It continues across restarts of
+    /// the agent, until it receives SIGTERM or Ctrl-C. The agents need --voters.
+    ///
+    /// Each run is supervised as under `bruit lock`. The command also receives BRUIT_DUE (the due time in
+    /// seconds since 1970), BRUIT_SINCE (the due time of the last success, or empty) and BRUIT_ATTEMPT. It must
+    /// exit with 0 only if its work is complete.
+    ///
+    /// A failed or interrupted run is retried, so a run that completes just before a crash can repeat. After an
+    /// outage, only the latest missed run starts.
+    ///
+    /// Example: bruit schedule backup '0 3 * * *' --time-zone Europe/Berlin -- ./backup.sh
+    Schedule(super::schedules::ScheduleArgs),
+    /// List schedules, with their last and next runs.
+    Schedules,
     /// Show shard sets and their owners.
     ///
     /// Applications open shard sets with the library. This command reads what they publish in their member

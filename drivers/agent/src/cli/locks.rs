@@ -18,8 +18,8 @@ pub(crate) struct LockArgs {
     /// Do not wait. Exit with 124 if the lock is held, and with 125 if its state is unknown.
     #[arg(long = "try")]
     pub(crate) attempt: bool,
-    /// Keep the lock for at least this long after acquiring it, even if the command exits earlier. Combine it
-    /// with --try so that a cron job on several hosts runs only once, even if their clocks differ.
+    /// Keep the lock for at least this long after acquiring it, even if the command exits earlier. For
+    /// periodic jobs, prefer `bruit schedule`.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) min_hold: Option<Duration>,
     /// The lock's time to live: 1.2s to 15s (the default) with the lan preset.

@@ -21,6 +21,7 @@ mod group;
 mod hidden;
 mod internal;
 mod job;
+pub(super) mod schedule;
 mod scope;
 mod session;
 mod signals;

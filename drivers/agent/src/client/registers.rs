@@ -24,7 +24,7 @@ use crate::protocol::maps::WriteView;
 use crate::protocol::registers::{FenceView, RecoverySource, RegisterView};
 use crate::protocol::{Reply, Request};
 pub(crate) use session::EXIT_OUTCOME_UNKNOWN;
-use session::Session;
+pub(super) use session::{EXIT_UNAVAILABLE, Session};
 
 /// Sends a register request to the agent.
 pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
@@ -90,7 +90,7 @@ fn print_reply(command: &RegisterCommand, reply: &Reply, json: bool) -> Result<(
 }
 
 /// Reads the lock and its token from the environment, if the request is fenced.
-fn read_fence(args: FenceArgs) -> Result<Option<FenceView>, Failure> {
+pub(super) fn read_fence(args: FenceArgs) -> Result<Option<FenceView>, Failure> {
     if !args.fenced {
         return Ok(None);
     }
@@ -105,7 +105,11 @@ fn read_fence(args: FenceArgs) -> Result<Option<FenceView>, Failure> {
     Ok(Some(FenceView { lock: variable("BRUIT_LOCK")?, token: variable("BRUIT_TOKEN")? }))
 }
 
-fn list(session: &Session, prefix: &str, fence: Option<&FenceView>) -> Result<Vec<RegisterView>, Failure> {
+pub(super) fn list(
+    session: &Session,
+    prefix: &str,
+    fence: Option<&FenceView>,
+) -> Result<Vec<RegisterView>, Failure> {
     let request = Request::RegisterList { prefix: prefix.to_owned(), fence: fence.cloned() };
     let Reply::Registers(registers) = session.request(&request)? else { return Err(unexpected_reply()) };
     Ok(registers)

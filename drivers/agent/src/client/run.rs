@@ -19,7 +19,7 @@ use crate::cli::{ClientCommand, Domains, Format, Keys, KvCommand, MembersArgs, P
 use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
 use crate::client::text::{long_members_text, text};
 use crate::client::writes::{delete_write, payload, put_write};
-use crate::client::{follow, join, kv, lock, query, registers};
+use crate::client::{follow, join, kv, lock, query, registers, schedules};
 use crate::protocol::keyring::KeyView;
 use crate::protocol::member::MemberView;
 use crate::protocol::prometheus::{self, Labels};
@@ -61,6 +61,12 @@ fn execute(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Res
     }
     if let ClientCommand::Lock(args) = command {
         return lock::lock(args, control, json);
+    }
+    if let ClientCommand::Schedule(args) = command {
+        return lock::schedule::run(args, control);
+    }
+    if let ClientCommand::Schedules = command {
+        return schedules::list(control, json);
     }
     if let ClientCommand::Answer(args) = command {
         return query::answer(args, control, json);
@@ -242,6 +248,8 @@ fn request(command: &ClientCommand) -> Result<(Request, Duration), Failure> {
         | ClientCommand::Query(_)
         | ClientCommand::Answer(_)
         | ClientCommand::Lock(_)
+        | ClientCommand::Schedule(_)
+        | ClientCommand::Schedules
         | ClientCommand::Top => {
             unreachable!("these commands are dispatched earlier")
         }

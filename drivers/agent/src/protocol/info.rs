@@ -16,7 +16,7 @@ use crate::protocol::tags::tags_text;
 /// The most important facts about an agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct InfoView {
-    name: String,
+    pub(crate) name: String,
     id: String,
     cluster: String,
     /// The agent's version, which may differ from the client's.

@@ -25,6 +25,8 @@ mod queries;
 mod quorum;
 mod registers;
 mod rotation;
+#[cfg(target_os = "linux")]
+mod schedules;
 mod service;
 mod shards;
 mod signals;

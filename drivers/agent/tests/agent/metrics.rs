@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::protocol::{Client, LOCK};
-use crate::support::{Agent, DOCS, wait_until};
+use crate::support::{Agent, DOCS, KillOnDrop, bruit, wait_until};
 
 /// The Prometheus metrics, by their names without the common prefix.
 fn scrape(agent: &Agent) -> BTreeMap<String, u64> {
@@ -58,7 +58,13 @@ fn metrics_reflect_leadership_and_held_locks() {
 #[test]
 fn documented_alert_rules_use_existing_metrics() {
     let dir = tempfile::tempdir().expect("a directory");
-    let metrics = scrape(&Agent::start_with_args(dir.path(), "a", &[], &["--dev"]));
+    let agent = Agent::start_with_args(dir.path(), "a", &[], &["--dev"]);
+    let mut schedule = bruit();
+    schedule.args(["schedule", "job", "@yearly", "--control"]).arg(&agent.control).args(["--", "true"]);
+    let _schedule = KillOnDrop(schedule.spawn().expect("it starts"));
+
+    let has_schedule = |metrics: &BTreeMap<String, u64>| metrics.contains_key("schedule_next_seconds");
+    let metrics = wait_until("the schedule's metrics", || Some(scrape(&agent)).filter(has_schedule));
     let page = std::fs::read_to_string(format!("{DOCS}/operations.md")).expect("read");
 
     let tokens =

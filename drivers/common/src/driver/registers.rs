@@ -212,6 +212,12 @@ impl Driver {
             return self.push(DriverNotice::Node(Notice::Register { id, result }));
         };
 
+        if let (Ok(RegisterResponse::Value(Some(register))), CallKind::FencedRead(request)) =
+            (&result, &caller.kind)
+        {
+            self.record_schedule(&request.key, &register.value);
+        }
+
         match (result, caller) {
             (Ok(response), caller) => caller.sender.send(Ok(response)),
             (Err(ErrorKind::Unknown), Caller { kind: CallKind::FencedRead(request), sender }) => {

@@ -34,6 +34,12 @@ impl WallClockWatch {
 }
 
 impl Driver {
+    /// Returns the host's wall clock, as the time since 1970.
+    #[cfg(feature = "udp")]
+    pub(crate) fn read_wall_clock(&self) -> Duration {
+        Duration::from_nanos(self.environment.calendar_nanos())
+    }
+
     /// Corrects the node's wall clock before an event, if the host's wall clock has been set.
     pub(super) fn follow_wall_clock(&mut self, event: &Event<'_>, out: &mut Outbox) {
         let is_write = matches!(event, Event::Command(Command::Kv(_) | Command::KvIfChanged(_)));

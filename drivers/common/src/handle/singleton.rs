@@ -97,6 +97,24 @@ impl<W: WakeUp> SingletonUse<W> {
         &self.name
     }
 
+    /// Returns the name of this member.
+    #[must_use]
+    pub fn member_name(&self) -> String {
+        self.shared.lock().monitoring.name.clone()
+    }
+
+    /// Returns the host's wall clock, as the time since 1970. In a simulation, it is virtual.
+    #[must_use]
+    pub fn wall_clock(&self) -> Duration {
+        self.shared.lock().read_wall_clock()
+    }
+
+    /// Logs a routine event of the task.
+    pub fn log(&self, event: &str, text: &str) {
+        let node = self.member_name();
+        tracing::info!(target: "bruit::tasks", node, event, "{event}: {text}");
+    }
+
     /// Returns the topic of this singleton's changes.
     #[must_use]
     pub fn topic(&self) -> Topic {

@@ -11,6 +11,7 @@ use bruit_core::{Node, Notice, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::monitoring::health::HealthWarning;
+use crate::schedule::ScheduleStatus;
 
 /// A snapshot of a member's counters, gauges and health warnings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +30,9 @@ pub struct Metrics {
     /// The active health warnings.
     #[serde(default, rename = "concerns")]
     pub warnings: Vec<HealthWarning>,
+    /// The schedules whose locks this member holds, as they were before any current run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub schedules: Vec<ScheduleStatus>,
 }
 
 impl Metrics {
@@ -48,6 +52,7 @@ impl Metrics {
             counters: counters.chain(requests::counters(node)).collect(),
             gauges,
             warnings,
+            schedules: Vec::new(),
         }
     }
 

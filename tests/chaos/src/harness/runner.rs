@@ -141,6 +141,7 @@ impl Runner {
 
         let shares = self.context.oracle().finish_shards(self.context.now());
         self.context.log(&format!("shards per worker: {shares:?}"));
+        self.context.log(&format!("scheduled runs: {}", super::worker::scheduled::count(&self.context.dir)));
         let (taken, refused) = super::worker::requests::count(&self.context.dir)?;
         self.context.log(&format!("requests to shards: {taken} taken, {refused} refused"));
         if taken == 0 {

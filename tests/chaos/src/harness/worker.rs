@@ -2,6 +2,7 @@
 
 mod audit;
 pub(super) mod requests;
+pub(super) mod scheduled;
 mod service;
 
 use std::os::unix::process::ExitStatusExt;
@@ -49,6 +50,7 @@ pub(super) fn run(options: &WorkerOptions) -> Result<(), Box<dyn std::error::Err
     let (bruit, notices) = builder.start(options.bind)?;
     let shards = bruit.shards(ShardSet::new(audit::SET, SHARDS))?;
     bruit.join(&options.seeds)?;
+    scheduled::spawn(&bruit, dir)?;
 
     let audited = bruit.clone();
     let log_dir = dir.clone();
@@ -75,7 +77,7 @@ pub(super) fn run(options: &WorkerOptions) -> Result<(), Box<dyn std::error::Err
 /// Exits the process on an error, so that the test notices when shard monitoring fails.
 fn or_exit<T>(result: io::Result<T>) -> T {
     result.unwrap_or_else(|error| {
-        eprintln!("the shards or their witness have failed: {error}");
+        eprintln!("the worker or its witness has failed: {error}");
         std::process::exit(2)
     })
 }
@@ -107,6 +109,10 @@ impl Worker {
 
         let context = &self.context;
         let agent = self.agent;
+        if context.uses_registers() {
+            fs::create_dir_all(context.dir.join(scheduled::FOLDER))?;
+        }
+
         let log = open_log(&context.path(agent, "worker.log"))?;
         let mut command = network.command(context, agent, context.program.as_os_str());
         command.arg("worker").arg(&context.dir).args([&agent.0.to_string(), context.preset.name()]);

@@ -21,6 +21,13 @@ const OWN_EXECUTABLE: &str = "/proc/self/exe";
 
 /// Returns a command that starts the internal process with this name.
 pub(super) fn command(name: &str) -> Command {
+    let mut command = own_program(name);
+    command.args([INTERNAL_FLAG, name]);
+    command
+}
+
+/// Returns a command that starts this program under the given process name.
+pub(super) fn own_program(name: &str) -> Command {
     let mut command;
     if Path::new(OWN_EXECUTABLE).exists() {
         command = Command::new(OWN_EXECUTABLE);
@@ -31,7 +38,6 @@ pub(super) fn command(name: &str) -> Command {
         let first_argument = |_| env::args_os().next().unwrap_or_default().into();
         command = Command::new(env::current_exe().unwrap_or_else(first_argument));
     }
-    command.args([INTERNAL_FLAG, name]);
     command
 }
 

@@ -11,7 +11,7 @@ use crate::protocol::refusal::Code;
 use crate::protocol::{Reply, Request};
 
 /// The exit code of a request that has timed out, and never takes effect.
-const EXIT_UNAVAILABLE: u8 = 4;
+pub(crate) const EXIT_UNAVAILABLE: u8 = 4;
 /// The exit code of a request that may have taken effect.
 pub(crate) const EXIT_OUTCOME_UNKNOWN: u8 = 5;
 
@@ -19,7 +19,7 @@ pub(crate) const EXIT_OUTCOME_UNKNOWN: u8 = 5;
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
-pub(super) struct Session {
+pub(crate) struct Session {
     stream: UnixStream,
     /// The agent's `registers.timeout`.
     request_timeout: Duration,
@@ -27,7 +27,7 @@ pub(super) struct Session {
 
 impl Session {
     /// Connects to the agent. An agent that is too old or unresponsive fails here, before any write is sent.
-    pub(super) fn open(control: Option<PathBuf>) -> Result<Self, Failure> {
+    pub(crate) fn open(control: Option<PathBuf>) -> Result<Self, Failure> {
         let stream = connect(control)?;
         let exchange = |request| Agent::send(&stream, &request)?.reply(Some(RESPONSE_TIMEOUT));
 
@@ -38,12 +38,12 @@ impl Session {
         Ok(Self { stream, request_timeout: Duration::from_millis(timeout_ms) })
     }
 
-    pub(super) fn request(&self, request: &Request) -> Result<Reply, Failure> {
+    pub(crate) fn request(&self, request: &Request) -> Result<Reply, Failure> {
         self.request_and_inspect(request, |_| {})
     }
 
     /// Sends a request, and passes the agent's response to `inspect` before a refusal becomes a failure.
-    pub(super) fn request_and_inspect(
+    pub(crate) fn request_and_inspect(
         &self,
         request: &Request,
         inspect: impl FnOnce(&CodedResponse),

@@ -5,6 +5,19 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use super::{Metric, Metrics};
+use crate::base::text::harmless;
+use crate::schedule::ScheduleStatus;
+
+/// The name, the description and the value of a gauge that has one series for each schedule.
+type ScheduleGauge = (&'static str, &'static str, fn(&ScheduleStatus) -> u64);
+
+const SCHEDULE_GAUGES: [ScheduleGauge; 3] = [
+    ("schedule_last_success_seconds", "Due time of the latest success, or 0.", |status| {
+        status.last_success.unwrap_or(0)
+    }),
+    ("schedule_success_due_seconds", "First due time without a later success.", |status| status.success_due),
+    ("schedule_next_seconds", "Next due time.", |status| status.next),
+];
 
 /// The source of the labels that identify the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +62,13 @@ pub fn render(stats: &Metrics, label_source: Labels) -> String {
     push("peer_congested", "gauge", "Peers for which data has been backlogged for at least 5 s.", &peers);
     let concerns = series("kind", stats.warnings.iter().map(|concern| &concern.kind).collect());
     push("concern", "gauge", "Active health warnings, by kind; `bruit health` shows the details.", &concerns);
+
+    for (name, help, value) in SCHEDULE_GAUGES.iter().filter(|_| !stats.schedules.is_empty()) {
+        let sample = |status: &ScheduleStatus| {
+            (format!("{labels}{separator}schedule=\"{}\"", escaped(&harmless(&status.name))), value(status))
+        };
+        push(name, "gauge", help, &stats.schedules.iter().map(sample).collect::<Vec<_>>());
+    }
     text
 }
 
@@ -69,6 +89,7 @@ mod tests {
             name: "web-1".to_owned(),
             id: "n1".to_owned(),
             cluster: "docs".to_owned(),
+            schedules: Vec::new(),
             counters: Vec::new(),
             gauges: Vec::new(),
             warnings: Vec::from_iter(congestion_of(vec![("web-2".to_owned(), Duration::from_secs(5))])),
@@ -85,6 +106,7 @@ mod tests {
             name: "a\"b".to_owned(),
             id: "n1".to_owned(),
             cluster: "docs".to_owned(),
+            schedules: Vec::new(),
             counters: vec![Metric::new("probes", 3, "Probes started.")],
             gauges: vec![Metric::new("health", 1, "One when well.")],
             warnings: vec![HealthWarning::new("disk", "it is full".to_owned())],

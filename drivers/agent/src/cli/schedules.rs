@@ -1,0 +1,47 @@
+//! The arguments of `bruit schedule`.
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use clap::{Args, ValueEnum, value_parser};
+
+use crate::base::duration::positive;
+
+/// The schedule, and the command to run.
+#[derive(Debug, Args)]
+pub(crate) struct ScheduleArgs {
+    /// The name of the schedule and of its lock, at most 240 bytes.
+    pub(crate) name: String,
+    /// The five time fields of a crontab line in quotes, such as '0 3 * * mon-fri', or a word such as @daily.
+    #[arg(required_unless_present = "every")]
+    pub(crate) expression: Option<String>,
+    /// The time zone of the expression, such as Europe/Berlin.
+    #[arg(long, value_name = "ZONE", default_value = "UTC")]
+    pub(crate) time_zone: String,
+    /// Run at each multiple of this period, such as 30s or 1h, instead of using an expression.
+    #[arg(long, value_name = "DURATION", value_parser = positive, conflicts_with_all = ["expression", "time_zone"])]
+    pub(crate) every: Option<Duration>,
+    /// How often the command may start for one due time. 1 means at most once.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u32).range(1..))]
+    pub(crate) attempts: u32,
+    /// Skip a run that cannot start within this time after it was due. By default, there is no limit.
+    #[arg(long, value_name = "DURATION", value_parser = positive)]
+    pub(crate) start_within: Option<Duration>,
+    /// The lock's time to live, as for `bruit lock`. A shorter one speeds up a failover.
+    #[arg(long, value_name = "DURATION", value_parser = positive)]
+    pub(crate) ttl: Option<Duration>,
+    /// The task of an internal process.
+    #[arg(long, hide = true, overrides_with = "role")]
+    pub(crate) role: Option<ScheduleRole>,
+    /// The command to run, with its arguments.
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    pub(crate) command: Vec<OsString>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum ScheduleRole {
+    /// Acts as `bruit lock`, with the holder as its command.
+    Lock,
+    /// Waits for one run, and starts the user's command.
+    Holder,
+}

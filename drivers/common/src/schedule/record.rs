@@ -1,0 +1,130 @@
+//! The stored record of a schedule, and the view of it that applications get.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bruit_core::limits::REGISTER_BYTES_MAX;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// The key of a schedule's register is this prefix, followed by the schedule's name.
+pub const KEY_PREFIX: &str = "bruit.schedule/";
+pub(super) const FORMAT: u32 = 1;
+const ERROR_BYTES_MAX: usize = 200;
+
+/// Whole seconds. A time counts them from 1970.
+pub(super) type Seconds = u64;
+/// A time in the year 9999, which every platform can represent and print.
+pub(super) const NEVER: Seconds = 253_400_000_000;
+
+pub(super) fn system_time(time: Seconds) -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs(time.min(NEVER))
+}
+
+/// The state of a schedule's latest run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum RunState {
+    /// No run has been due yet.
+    #[default]
+    New,
+    /// An attempt has started, and has recorded no result. Its member may have crashed.
+    Running,
+    /// The job has completed.
+    Succeeded,
+    /// The latest attempt has failed.
+    Failed,
+    /// The run could not start in time.
+    Skipped,
+    /// The record is damaged, or has the format of a later release.
+    Unreadable,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) format: u32,
+    pub(super) rule: String,
+    /// The first due time that no holder has claimed or skipped. It is later than `due`.
+    pub(super) next: Seconds,
+    /// The time of the latest write. It never decreases.
+    pub(super) written: Seconds,
+    /// The due time of the latest successful run.
+    pub(super) last_success: Option<Seconds>,
+    /// The first due time that no success has covered.
+    pub(super) success_due: Seconds,
+    /// The due time of the latest run, which the next four fields describe.
+    pub(super) due: Option<Seconds>,
+    pub(super) attempt: u32,
+    pub(super) state: RunState,
+    pub(super) member: String,
+    pub(super) error: String,
+    /// The fields of later releases, which a holder must keep.
+    #[serde(flatten)]
+    pub(super) unknown: Map<String, Value>,
+}
+
+impl Record {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
+        let damaged =
+            |error| format!("unreadable schedule record ({error}); delete its register to reset it");
+        let value: Value = serde_json::from_slice(bytes).map_err(damaged)?;
+        if let Some(format) = value["format"].as_u64().filter(|format| *format != u64::from(FORMAT)) {
+            return Err(format!("unknown format {format} of the schedule record; upgrade this member"));
+        }
+        serde_json::from_value(value).map_err(damaged)
+    }
+
+    /// Encodes the record for the register `key`, with as much of the error and the member's name as fits.
+    pub(super) fn encode(mut self, key: &str) -> Vec<u8> {
+        while self.error.len() > ERROR_BYTES_MAX {
+            self.error.pop();
+        }
+
+        loop {
+            let bytes = serde_json::to_vec(&self).expect("a record has only string keys");
+            let fits = key.len() + bytes.len() <= REGISTER_BYTES_MAX;
+            if fits || self.error.pop().or_else(|| self.member.pop()).is_none() {
+                return bytes;
+            }
+        }
+    }
+}
+
+/// The stored state of a schedule. Its strings come from other members, and are not escaped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ScheduleStatus {
+    /// The schedule's name.
+    pub name: String,
+    /// The rule of its latest holder, such as `0 3 * * * Europe/Berlin` or `every 60s`.
+    pub rule: String,
+    /// The next due time. All times are seconds since 1970.
+    pub next: u64,
+    /// The due time of the latest successful run.
+    pub last_success: Option<u64>,
+    /// The first due time that no success has covered. The schedule is overdue if this is long ago.
+    pub success_due: u64,
+    /// The due time of the latest run.
+    pub due: Option<u64>,
+    /// The number of attempts that this run has used.
+    pub attempt: u32,
+    /// The state of this run.
+    pub state: RunState,
+    /// The name of the member that started its latest attempt.
+    pub member: String,
+    /// The first 200 bytes of that attempt's error, or an empty string.
+    pub error: String,
+}
+
+impl ScheduleStatus {
+    /// Reads a register. Returns `None` if the key does not belong to a schedule.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn read(key: &str, value: &[u8]) -> Option<Self> {
+        let name = key.strip_prefix(KEY_PREFIX)?.to_owned();
+        let unreadable = |error| Record { state: RunState::Unreadable, error, ..Record::default() };
+        let Record { rule, next, last_success, success_due, due, attempt, state, member, error, .. } =
+            Record::decode(value).unwrap_or_else(unreadable);
+        Some(Self { name, rule, next, last_success, success_due, due, attempt, state, member, error })
+    }
+}

@@ -1,0 +1,64 @@
+//! Runs a job at its due times, on the member that holds the schedule's lock.
+
+use std::time::Duration;
+
+use bruit_core::Rejected;
+use bruit_driver::schedule::{Holder, Occurrence, Schedule, run_next_blocking};
+use bruit_driver::udp::TaskResult;
+
+use crate::handle::Bruit;
+use crate::registers::Registers;
+use crate::singleton::{Singleton, SingletonTask};
+
+impl Bruit {
+    /// Runs `job` at each due time of the schedule, on one member. Call it on every member that may run the job.
+    ///
+    /// Runs do not overlap, under the conditions of locks. After an outage, only the latest missed run starts. A
+    /// run that fails or is interrupted starts again, up to its [attempts](Schedule::attempts). **A run can
+    /// therefore repeat after it has completed**, if its member crashes before it has recorded the success.
+    ///
+    /// The job must return `Ok` only if its work is complete. Its thread cannot be cancelled, so it must check
+    /// [`Run::token`] before each unit of work. The schedule's state is stored in the
+    /// [registers](Self::registers).
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`spawn_singleton`](Self::spawn_singleton).
+    ///
+    /// # Panics
+    ///
+    /// Panics if the operating system cannot start a thread.
+    #[doc(alias = "cron")]
+    pub fn spawn_schedule(
+        &self,
+        schedule: Schedule,
+        job: impl Fn(Run) -> TaskResult + Send + Sync + 'static,
+    ) -> Result<SingletonTask, Rejected> {
+        self.spawn_singleton(schedule.name().to_owned(), move |lock| {
+            let holder = ThreadHolder { lock, job: &job };
+            while holder.is_held() {
+                run_next_blocking(&schedule, &holder)?;
+            }
+            Ok(())
+        })
+    }
+}
+
+bruit_driver::schedule_items!();
+
+struct ThreadHolder<'a> {
+    lock: Singleton,
+    job: &'a (dyn Fn(Run) -> TaskResult + Sync),
+}
+
+impl Holder for ThreadHolder<'_> {
+    bruit_driver::schedule_items!(@holder);
+
+    async fn sleep(&self, time: Duration) {
+        self.lock.ended_within(time);
+    }
+
+    async fn run(&self, occurrence: Occurrence) -> TaskResult {
+        (self.job)(Run { occurrence, lock: self.lock.clone() })
+    }
+}
