@@ -1,6 +1,6 @@
 //! The settings of a node: [`Config`], which a preset fills and `Node::new` checks once.
 //!
-//! bruit has four presets of its own: [`Config::local`], [`Config::lan`], [`Config::wan`] and
+//! bruit has five presets of its own: [`Config::local`], [`Config::lan`], [`Config::fast`], [`Config::wan`] and
 //! [`Config::small`]. Two more mirror hashicorp/memberlist, for comparison with its published behaviour:
 //! [`Config::memberlist_lan`] and [`Config::memberlist_wan`].
 //!
@@ -424,6 +424,20 @@ impl Config {
     #[must_use]
     pub fn lan(cluster: impl Into<String>) -> Self {
         Self::with_membership(cluster.into(), MembershipConfig::lan())
+    }
+
+    /// Returns the preset for a failover in about five seconds. It is `lan` with a lease of 1.25 s.
+    ///
+    /// In return, a holder that reaches no leader for about 3 s loses its locks and shards, and must stop
+    /// within 1.25 s. Choose it for short, checkpointed work on hosts that do not pause. Before you change
+    /// the preset of running voters, see [`ElectionConfig::lease`].
+    ///
+    /// `BRUIT_PRESET=fast` also keeps `registers.timeout` at 10 s, which is otherwise two leases.
+    #[doc(alias = "failover")]
+    #[must_use]
+    pub fn fast(cluster: impl Into<String>) -> Self {
+        let election = ElectionConfig { lease: ElectionConfig::FAST_LEASE, ..ElectionConfig::standard() };
+        Self { election, ..Self::lan(cluster) }
     }
 
     /// Returns the preset for a single host: loopback, containers and tests.

@@ -433,6 +433,8 @@ pub enum Rejected {
     /// The roster change would give a vote to this member, but the member is not running, grants no leases, or has
     /// other lease settings. [`Node::explain`](crate::Node::explain) names the cause.
     CannotVote(NodeId),
+    /// A recovery from a lost majority would take the vote from this voter, which is alive.
+    VoterAlive(NodeId),
 }
 
 /// The part of a command that caused a [`Rejected`] error.
@@ -493,6 +495,8 @@ pub enum Field {
     RegisterRequests,
     /// The voters of a cluster that uses registers.
     Replicas,
+    /// The administrative requests in flight.
+    AdminRequests,
 }
 
 impl fmt::Display for Field {
@@ -522,6 +526,7 @@ impl fmt::Display for Field {
             Self::ShardSets => "shard sets",
             Self::Register => "key and value of a register",
             Self::RegisterRequests => "register requests in flight",
+            Self::AdminRequests => "administrative requests in flight",
             Self::Replicas => "voters of a cluster with registers",
             Self::QueryMembers => "members named in the query",
             Self::DirectQuery => "name and payload of a query to named members",
@@ -531,15 +536,29 @@ impl fmt::Display for Field {
 
 impl fmt::Display for Rejected {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write(f, &|id| format!("{id}"))
+    }
+}
+
+impl Rejected {
+    /// Returns the message, with a name in place of each member's id.
+    pub(crate) fn describe(&self, name_of: &dyn Fn(NodeId) -> String) -> String {
+        let mut text = String::new();
+        self.write(&mut text, name_of).expect("printing into a string cannot fail");
+        text
+    }
+
+    fn write(&self, f: &mut dyn fmt::Write, name_of: &dyn Fn(NodeId) -> String) -> fmt::Result {
         match self {
             Self::NotStarted => write!(f, "the node has not started yet; join first"),
             Self::Leaving => write!(f, "the node is leaving"),
             Self::ShardsClosed => {
                 write!(f, "shard set not open: open it first, with weight 0 to only send requests")
             }
-            Self::CannotVote(id) => write!(f, "member cannot vote: {id}"),
+            Self::CannotVote(id) => write!(f, "member cannot vote: {}", name_of(*id)),
+            Self::VoterAlive(id) => write!(f, "recovery refused: the voter {} is alive, and would lose its vote; stop it, or name it as a survivor", name_of(*id)),
             Self::CannotForward(id) => {
-                write!(f, "{id} accepts no forwarded commands; it needs release 0.1.5 and all layers")
+                write!(f, "{} accepts no forwarded commands; it needs release 0.1.5 and all layers", name_of(*id))
             }
             Self::MissingLayer => write!(
                 f,
@@ -579,11 +598,11 @@ impl fmt::Display for Rejected {
                 "initial KV sync in progress: this member has just started or has not reached another member; retry shortly"
             ),
             Self::ReservedTopic => write!(f, "topics that begin with \"bruit.\" are reserved"),
-            Self::UnknownMember(id) => write!(f, "{id} is not a known member"),
+            Self::UnknownMember(id) => write!(f, "{} is not a known member", name_of(*id)),
             Self::UnknownDomain(domain) => {
                 write!(f, "the roster has no node in the domain {}", quoted(domain))
             }
-            Self::Unlisted(id) => write!(f, "the roster is closed and does not list {id}"),
+            Self::Unlisted(id) => write!(f, "the roster is closed and does not list {}", name_of(*id)),
             Self::NoRoster => write!(f, "there is no roster yet; set one first"),
             Self::RosterOutdated => write!(f, "the local roster is outdated; retry shortly"),
             Self::RosterFinal => {
@@ -591,11 +610,11 @@ impl fmt::Display for Rejected {
             }
             Self::NotLeader => write!(
                 f,
-                "only the leader can change the roster: send the command to the leader; if no leader can be elected, force the change"
+                "only the leader can change the roster: send the command to the leader"
             ),
             Self::TooFewVoters => write!(
                 f,
-                "too few voters are running to elect a leader after this change; start them first, or force the change"
+                "too few voters are running to elect a leader after this change; start them first"
             ),
             Self::NoElection => write!(f, "leader election is disabled on this member"),
             Self::VotersAtOnce => {
@@ -610,26 +629,26 @@ impl fmt::Display for Rejected {
             Self::InactiveDomain => write!(f, "this member's domain is inactive"),
             Self::ChangesQuorum(id) => write!(
                 f,
-                "adding or removing the vote of {id} changes the quorum size; replace the whole roster"
+                "adding or removing the vote of {} changes the quorum size; replace the whole roster", name_of(*id)
             ),
             Self::Oneself => write!(f, "the target must be a member other than this one"),
             Self::Unreachable(addr) => write!(f, "{addr} is not a valid destination address"),
             Self::RosterSleeps(tally) => {
                 write!(
                     f,
-                    "{}; if the missing voters are permanently lost, force a new roster",
+                    "{}; start the missing voters, and only if they are permanently lost, force a new roster",
                     VerificationProgress(tally)
                 )
             }
             Self::OtherRoster(id) => write!(
                 f,
-                "{id} cannot vote yet: it has not adopted the current roster; retry in a few seconds"
+                "{} cannot vote yet: it has not adopted the current roster; retry in a few seconds", name_of(*id)
             ),
             Self::LastVoter => {
                 write!(f, "the only voter cannot give up its vote; add another voter first")
             }
             Self::GaveUpVote(id) => {
-                write!(f, "{id} has given up its vote; restart it before making it a voter again")
+                write!(f, "{} has given up its vote; restart it before making it a voter again", name_of(*id))
             }
             Self::NoLeases => write!(f, "locks need voters that grant leases"),
             Self::LockTtl { ttl, min, max } => {
@@ -693,7 +712,7 @@ debug_with_message! {
     Oneself Unreachable RosterSleeps OtherRoster LastVoter GaveUpVote QueryTime NoQuery NoLeases
     LockTtl NotNew ShardsOpen NoShards ReservedName
     UnissuedToken RecoveryNeedsLeader RecoveryNotNeeded NothingToRecover RecoveryAmbiguous AwaitingVoters
-    ShardsClosed CannotForward MissingLayer CannotVote
+    ShardsClosed CannotForward MissingLayer CannotVote VoterAlive
 }
 
 impl core::error::Error for Rejected {}

@@ -3,6 +3,7 @@
 use alloc::string::String;
 
 use crate::admin::AdminError;
+use crate::api::request::RequestId;
 use crate::error::Rejected;
 use crate::node::Node;
 use crate::registers::{RegisterError, RegisterState};
@@ -50,6 +51,13 @@ impl Node {
     pub fn refusal(&self, rejected: Rejected) -> AdminError {
         let message = self.explain(&rejected);
         AdminError::refused(rejected, message)
+    }
+
+    /// Describes what an open [administrative request](crate::Command::Administer) has last had to wait for, such
+    /// as an election or a join. Returns `None` if it has not waited.
+    #[must_use]
+    pub fn explain_admin_wait(&self, request: RequestId) -> Option<&str> {
+        self.subsystems.upper.get().admin.wait_of(request)
     }
 
     /// Returns the message of a failed register request, with member names instead of ids.

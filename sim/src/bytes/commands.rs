@@ -125,12 +125,14 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
 }
 
 fn admin_request(arguments: &mut Arguments<'_>) -> AdminRequest {
-    let op = match arguments.0.byte() % 5 {
+    let op = match arguments.0.byte() % 7 {
         0 => AdminOp::RegisterStatus,
         1 => AdminOp::AddVoter(arguments.id()),
         2 => AdminOp::RemoveVoter(arguments.id()),
         3 => AdminOp::ChangeRoster(arguments.roster_change()),
-        _ => AdminOp::RecoverRegisters(recovery(arguments)),
+        4 => AdminOp::RecoverRegisters(recovery(arguments)),
+        5 => AdminOp::CheckStop(arguments.flag().then(|| arguments.id())),
+        _ => AdminOp::RecoverMajority((0..arguments.0.byte() % 4).map(|_| arguments.id()).collect()),
     };
 
     let request = AdminRequest::new(op).within(arguments.duration());

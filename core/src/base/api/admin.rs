@@ -29,6 +29,19 @@ pub enum AdminOp {
     /// Recovers the registers like [`Command::RecoverRegisters`](crate::Command::RecoverRegisters), and returns
     /// [`AdminResponse::Recovered`]. **Acknowledged writes may be lost.**
     RecoverRegisters(Recovery),
+    /// Waits until it is safe to stop this member, or any one voter if none is named, and returns
+    /// [`AdminResponse::SafeToStop`]. Otherwise fails with [`AdminError::Unavailable`], which names the obstacle.
+    ///
+    /// All other voters must respond, be [ready](crate::Readiness) and form a majority, and the registers must
+    /// serve or be unused. The check reserves nothing, so stop only one voter at a time.
+    CheckStop(Option<NodeId>),
+    /// Makes these survivors the only voters, waits for their leader, recovers the registers from the latest copy,
+    /// and returns [`AdminResponse::Recovered`]. **Acknowledged writes may be lost.**
+    ///
+    /// Fails with [`Rejected::VoterAlive`] while another voter is alive. A partitioned voter looks lost, so make sure
+    /// that the others have stopped. If only the registers fail, the message says that the roster is forced. It
+    /// is safe to repeat the operation.
+    RecoverMajority(Vec<NodeId>),
 }
 
 /// A request for [`Command::Administer`](crate::Command::Administer).
@@ -38,7 +51,7 @@ pub struct AdminRequest {
     /// The operation.
     pub op: AdminOp,
     /// The member that must run the operation. By default, a forced roster change runs on this member, and
-    /// everything else on the leader.
+    /// everything else on the leader. A stop check and the recovery of a majority ignore this field.
     pub member: Option<NodeId>,
     /// How long to wait for the result.
     pub within: Duration,
@@ -82,6 +95,12 @@ pub enum AdminResponse {
         /// The number of registers that they contain.
         keys: usize,
     },
+    /// The cluster keeps working without the member.
+    #[non_exhaustive]
+    SafeToStop {
+        /// The limits of this result: the voters' leases differ, or a voter's release does not report its readiness.
+        warnings: Vec<String>,
+    },
 }
 
 /// What one member knows about the registers. Only the leader knows the copies of other members.
@@ -100,7 +119,8 @@ pub struct RegisterReport {
     pub problem: Option<String>,
 }
 
-/// The reason why an [`AdminRequest`] has failed. Only after [`Unknown`](Self::Unknown) can it have had an effect.
+/// The reason why an [`AdminRequest`] has failed. Only after [`Unknown`](Self::Unknown) can it have had an effect,
+/// except for the forced roster of [`AdminOp::RecoverMajority`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum AdminError {
@@ -118,6 +138,8 @@ pub enum AdminError {
     /// The request was sent, but no result has arrived. **It may have taken effect, or may still.**
     Unknown,
 }
+
+pub(crate) type AdminResult = Result<AdminResponse, AdminError>;
 
 impl AdminError {
     pub(crate) const fn refused(reason: Rejected, message: String) -> Self {

@@ -424,8 +424,9 @@ pub enum Command {
     /// [`Answer::RequestStarted`].
     ///
     /// Exactly one [`Notice::Administered`](crate::Notice::Administered) follows the answer, possibly in the same
-    /// call, and within the request's timeout. The operation runs at most once. If no leader is known, or if the
-    /// leader runs a release before 0.1.5, this node tries it, and explains why it cannot.
+    /// call, and within the request's timeout. The operation runs at most once. It waits for an election or a join
+    /// that it needs, but only for two leases while no majority of the voters is up. If the leader runs a release
+    /// before 0.1.5, this node tries the operation, and explains why it cannot.
     ///
     /// Fails if a roster is invalid, if the named member is not running, or if the node is about to stop.
     Administer(AdminRequest),

@@ -214,7 +214,7 @@ impl RegisterError {
             Self::Fenced { by } => alloc::format!(
                 "fenced: a later holder of the lock has used token {by}; stop the work under this lock"
             ),
-            Self::Rejected(rejected) => rejected.to_string(),
+            Self::Rejected(rejected) => rejected.describe(name_of),
             Self::Unavailable(state) => alloc::format!("registers unavailable: {}", state.describe(name_of)),
             Self::Unknown => {
                 "outcome unknown: the request was sent, but no result arrived; read the register \
@@ -252,7 +252,7 @@ pub enum RegisterState {
     NoLeader,
     /// These members are needed, but run a release without registers.
     OldRelease(Vec<NodeId>),
-    /// These members are needed, but have not responded in time.
+    /// The leader reports that it needs these members, which have not responded in time.
     WaitingFor(Vec<NodeId>),
     /// Acknowledged writes may be lost, because these replicas have lost their data or have
     /// [another history](crate::registers::History), or because the only copies belong to an earlier
@@ -261,6 +261,8 @@ pub enum RegisterState {
     NeedsRecovery(Vec<NodeId>),
     /// The registers cannot be created, because there are more than `limits::REPLICAS_MAX` (15) voters.
     TooManyVoters,
+    /// This leader has not responded in time. Nothing is known about the registers, which may serve other members.
+    LeaderSilent(NodeId),
 }
 
 impl RegisterState {
@@ -284,6 +286,10 @@ impl RegisterState {
             Self::WaitingFor(ids) => {
                 alloc::format!("waiting for {}; check the process, its network and its disk", names(ids))
             }
+            Self::LeaderSilent(leader) => alloc::format!(
+                "waiting for {}: this leader has not responded in time; check its process, and the network to it",
+                name_of(*leader)
+            ),
             Self::NeedsRecovery(ids) => alloc::format!(
                 "recovery needed: the data is missing on {}, so writes may be lost; recover the registers",
                 names(ids)

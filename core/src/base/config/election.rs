@@ -47,7 +47,7 @@ pub struct ElectionConfig {
     /// members must use the same value. A voter that restarts on its disk with a lower value abstains for five
     /// former leases. If any voter has no disk, stop all voters for that long before you lower the value.
     ///
-    /// Default 5 s (Chubby uses "a few seconds"), 2 s in `local`, 15 s in `wan`.
+    /// Default 5 s (Chubby uses "a few seconds"), 1.25 s in `fast` (measured), 2 s in `local`, 15 s in `wan`.
     #[doc(alias = "failover")]
     pub lease: Duration,
     /// The maximum clock drift that leases tolerate, in parts per million. At most 100,000 (10%).

@@ -36,12 +36,13 @@ const PLAIN_REASONS: [Rejected; 15] = [
 ];
 
 /// The reasons that name a member. Their codes start at [`FIRST_MEMBER_REASON`].
-const MEMBER_REASONS: [fn(NodeId) -> Rejected; 5] = [
+const MEMBER_REASONS: [fn(NodeId) -> Rejected; 6] = [
     Rejected::UnknownMember,
     Rejected::ChangesQuorum,
     Rejected::OtherRoster,
     Rejected::GaveUpVote,
     Rejected::CannotVote,
+    Rejected::VoterAlive,
 ];
 const FIRST_MEMBER_REASON: u8 = 128;
 const UNVERIFIED_ROSTER: u8 = 254;
@@ -85,6 +86,14 @@ pub(crate) fn encode_op(op: &AdminOp) -> Result<Vec<u8>, Rejected> {
         AdminOp::RecoverRegisters(Recovery::Latest) => (10, Vec::new()),
         AdminOp::RecoverRegisters(Recovery::From(member)) => (11, id(member)),
         AdminOp::RecoverRegisters(Recovery::Empty) => (12, Vec::new()),
+        AdminOp::CheckStop(None) => (13, Vec::new()),
+        AdminOp::CheckStop(Some(member)) => (14, id(member)),
+        AdminOp::RecoverMajority(survivors) => {
+            let mut body = Vec::new();
+            body.put_varint(survivors.len() as u64);
+            body.extend(survivors.iter().flat_map(id));
+            (15, body)
+        }
     };
     Ok([&[code][..], &body].concat())
 }
@@ -114,6 +123,9 @@ pub(crate) fn decode_op(bytes: &[u8]) -> Result<AdminOp, DecodeError> {
         10 => AdminOp::RecoverRegisters(Recovery::Latest),
         11 => AdminOp::RecoverRegisters(Recovery::From(NodeId(reader.u64()?))),
         12 => AdminOp::RecoverRegisters(Recovery::Empty),
+        13 => AdminOp::CheckStop(None),
+        14 => AdminOp::CheckStop(Some(NodeId(reader.u64()?))),
+        15 => AdminOp::RecoverMajority(list(&mut reader, |reader| reader.u64().map(NodeId))?),
         _ => return Err(DecodeError::Invalid("operation")),
     };
 
@@ -147,6 +159,10 @@ pub(crate) fn encode_result(result: Result<AdminResponse, AdminError>) -> Vec<u8
             put_message(message, &mut out);
         }
         Err(AdminError::Unknown) => out.put_u8(5),
+        Ok(AdminResponse::SafeToStop { warnings }) => {
+            out.put_u8(6);
+            put_message(warnings.join("\n"), &mut out);
+        }
     }
     out
 }
@@ -173,6 +189,7 @@ fn read_result(reader: &mut Reader<'_>) -> Result<Result<AdminResponse, AdminErr
             Err(AdminError::Refused { reason: reason_of(reader.u8()?, reader.u64()?), message: text(reader) })
         }
         4 => Err(AdminError::Unavailable(text(reader))),
+        6 => Ok(AdminResponse::SafeToStop { warnings: text(reader).lines().map(String::from).collect() }),
         _ => Err(AdminError::Unknown),
     })
 }
@@ -185,6 +202,7 @@ fn reason_code(reason: &Rejected) -> Option<(u8, u64)> {
         | Rejected::ChangesQuorum(id)
         | Rejected::OtherRoster(id)
         | Rejected::CannotVote(id)
+        | Rejected::VoterAlive(id)
         | Rejected::GaveUpVote(id) => id.0,
         _ => 0,
     };
@@ -318,6 +336,9 @@ mod tests {
             AdminOp::RecoverRegisters(Recovery::Latest),
             AdminOp::RecoverRegisters(Recovery::From(ID)),
             AdminOp::RecoverRegisters(Recovery::Empty),
+            AdminOp::CheckStop(None),
+            AdminOp::CheckStop(Some(ID)),
+            AdminOp::RecoverMajority(vec![ID, NodeId(9)]),
         ];
 
         for (code, op) in (0..).zip(ops) {
@@ -329,7 +350,7 @@ mod tests {
 
     #[test]
     fn operation_of_a_later_release_is_not_guessed() {
-        assert!(decode_op(&[13]).is_err() && decode_op(&[10, 0]).is_err());
+        assert!(decode_op(&[16]).is_err() && decode_op(&[10, 0]).is_err());
     }
 
     #[test]
@@ -353,6 +374,8 @@ mod tests {
             AdminResponse::Roster(RosterVersion(77)),
             AdminResponse::Registers(report),
             AdminResponse::Recovered { keys: 5 },
+            AdminResponse::SafeToStop { warnings: Vec::new() },
+            AdminResponse::SafeToStop { warnings: vec!["one".into(), "two".into()] },
         ];
         let reasons = PLAIN_REASONS.into_iter().chain(MEMBER_REASONS.map(|reason| reason(ID)));
         let reasons = reasons.chain([Rejected::RosterSleeps(Tally { up: 1, voters: 3 })]);

@@ -7,7 +7,6 @@ use super::explain::Explainer;
 use crate::admin::{
     self, AdminError, AdminOp, AdminRequest, AdminResponse, Job, RegisterReport, Stage, Surroundings,
 };
-use crate::api::command::Answer;
 use crate::api::register::{Recovery, RegisterError, RegisterResponse, RegisterState};
 use crate::api::request::RequestId;
 use crate::api::roster::{RosterChange, RosterVersion};
@@ -30,12 +29,12 @@ enum Progress {
 }
 
 impl Subsystems {
-    /// Starts a request of the application.
+    /// Sends a request of a procedure.
     pub(super) fn submit_admin_request(
         &mut self,
         request: &AdminRequest,
         cx: &Ctx<'_>,
-    ) -> Result<Answer, Rejected> {
+    ) -> Result<(RequestId, Destination), Rejected> {
         let me = self.membership.members.id();
         let peers = self.membership.peers();
         if let Some(member) = request.member.filter(|member| *member != me) {
@@ -53,7 +52,7 @@ impl Subsystems {
         let has_leases = upper.quorum.rosters.require_leases().is_ok();
         let destination = admin::destination(request, Surroundings { me, leader, has_leases });
         let (requests, services) = upper.request_services(peers);
-        requests.submit_admin(request, destination, &services, cx)
+        Ok((requests.submit_admin(request, destination.clone(), &services, cx)?, destination))
     }
 
     fn admin_leader(&self, cx: &Ctx<'_>) -> Option<NodeId> {
@@ -78,11 +77,12 @@ impl Subsystems {
     /// Takes the waiting requests, and advances the jobs. Returns whether other subsystems may have changed.
     pub(super) fn follow_admin(&mut self, cx: &mut Ctx<'_>) -> bool {
         let upper = self.upper.get();
-        if upper.admin.jobs.is_empty() && !upper.requests.has_admin_work() {
+        if upper.admin.is_idle() && !upper.requests.has_admin_work() {
             return false;
         }
 
         let mut has_changed = self.follow_admin_leader(cx);
+        has_changed |= self.advance_procedures(cx);
         has_changed |= self.take_admin_requests(cx);
         for job in core::mem::take(&mut self.upper.get_mut().admin.jobs) {
             has_changed |= self.advance(job, cx);
@@ -138,6 +138,15 @@ impl Subsystems {
         }
 
         let result = match &job.op {
+            AdminOp::CheckStop(member) => {
+                let verdict = self.judge_stop(*member, cx).map_err(AdminError::Unavailable);
+                return Progress::Ended(verdict.map(|warnings| AdminResponse::SafeToStop { warnings }));
+            }
+            AdminOp::RecoverMajority(survivors) => match self.roster_of_survivors(survivors, cx) {
+                Ok(Some(roster)) => self.change_roster_for_job(RosterChange::Force(roster), cx),
+                Ok(None) => return Progress::Ended(Ok(AdminResponse::Roster(self.quorum_view().version()))),
+                Err(error) => return Progress::Ended(Err(error)),
+            },
             AdminOp::RegisterStatus => Ok(AdminResponse::Registers(self.register_report(cx))),
             AdminOp::RecoverRegisters(source) => match self.start_recovery(*source, cx) {
                 Ok(()) => {
@@ -160,22 +169,31 @@ impl Subsystems {
             }
         };
 
-        let rejected = match result {
+        match result {
             Ok(AdminResponse::Roster(version)) => {
                 job.stage = Stage::Committing(version);
-                return Progress::Continues;
+                Progress::Continues
             }
-            Ok(response) => return Progress::Ended(Ok(response)),
-            Err(rejected) => rejected,
-        };
-        let expires_at =
-            self.upper.get().requests.expires_at(job.id).filter(|_| self.membership.peers().is_running());
+            Ok(response) => Progress::Ended(Ok(response)),
+            Err(rejected) => self.retry_or_refuse(job, rejected, cx),
+        }
+    }
+
+    fn retry_or_refuse(&self, job: &mut Job, rejected: Rejected, cx: &Ctx<'_>) -> Progress {
+        // The registers delay an added voter until an operator has recovered them. A removal does not depend on that.
+        let needs_recovery = matches!(job.op, AdminOp::AddVoter(_)) && Explainer::new(self, cx).lost_former_voters().is_some();
+        let may_wait = self.membership.peers().is_running() && !needs_recovery;
+
+        let expires_at = self.upper.get().requests.expires_at(job.id).filter(|_| may_wait);
         if expires_at.is_some_and(|at| job.retry(&rejected, at, cx.config, cx.now)) {
             return Progress::Continues;
         }
+        Progress::Ended(Err(self.refusal(rejected, cx)))
+    }
 
+    pub(super) fn refusal(&self, rejected: Rejected, cx: &Ctx<'_>) -> AdminError {
         let message = Explainer::new(self, cx).rejection(&rejected);
-        Progress::Ended(Err(AdminError::refused(rejected, message)))
+        AdminError::refused(rejected, message)
     }
 
     fn name_if_live(&self, id: NodeId) -> Option<String> {
@@ -243,7 +261,7 @@ impl Subsystems {
             RegisterError::Rejected(rejected) => AdminError::refused(rejected, message),
             RegisterError::Unavailable(RegisterState::WaitingFor(_)) => AdminError::Unavailable(
                 message
-                    + "; a recovery needs every voter: replace a lost one, or remove it with `bruit roster remove`",
+                    + "; a recovery needs every voter; only if one is permanently lost, replace it, or run `bruit roster remove`",
             ),
             RegisterError::Unavailable(_) => AdminError::Unavailable(message),
             RegisterError::Conflict { .. } | RegisterError::Fenced { .. } | RegisterError::Unknown => {
@@ -252,7 +270,7 @@ impl Subsystems {
         })
     }
 
-    fn register_report(&self, cx: &Ctx<'_>) -> RegisterReport {
+    pub(super) fn register_report(&self, cx: &Ctx<'_>) -> RegisterReport {
         let me = self.membership.members.id();
         let registers = self.register_view();
         let explainer = Explainer::new(self, cx);

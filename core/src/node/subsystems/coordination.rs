@@ -46,7 +46,7 @@ impl CoordinationLayer for Present {
             Command::ChangeRosterChecked(change) => {
                 upper.change_roster(change, Evidence::RollCall, peers, cx)
             }
-            Command::Administer(request) => node.submit_admin_request(&request, cx),
+            Command::Administer(request) => node.start_procedure(request, cx),
             Command::SetPriority(priority) => {
                 upper.election.set_candidacy(|candidacy| candidacy.priority = priority, peers, cx)
             }
@@ -283,6 +283,7 @@ impl Subsystems {
                 requests.submit(&request, &services, cx)
             }
             Command::CancelRequest(id) => {
+                let id = upper.admin.cancel(id).unwrap_or(id);
                 let (requests, services) = upper.request_services(peers);
                 Ok(requests.cancel(id, &services, cx))
             }

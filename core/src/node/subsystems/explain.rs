@@ -33,9 +33,9 @@ impl<'a> Explainer<'a> {
         Self { subsystems, config: cx.config, extended: cx.extended, now: cx.now }
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the other variants name no member")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other variants need no context")]
     pub(crate) fn rejection(self, rejected: &Rejected) -> String {
-        let text = rejected.to_string();
+        let text = rejected.describe(&|id| self.name_of(id));
         match rejected {
             Rejected::NotLeader => self.explain_not_leader(),
             Rejected::RecoveryNeedsLeader => {
@@ -43,7 +43,10 @@ impl<'a> Explainer<'a> {
                     Leadership::Following { leader, .. } => {
                         format!("{text}: send the command to {}", self.name_of(leader))
                     }
-                    _ => format!("{text}, and there is none; start the voters, or force a new roster first"),
+                    _ => match self.missing_votes() {
+                        Some(missing) => format!("{text}, and there is none: {missing}"),
+                        None => format!("{text}, and none is elected yet"),
+                    },
                 }
             }
             Rejected::CannotVote(id) => match Unfitness::of(*id, self.subsystems.membership.peers()) {
@@ -61,12 +64,6 @@ impl<'a> Explainer<'a> {
             Rejected::NoLeases if self.config.election.mode == ElectionMode::Lease => {
                 format!("{text}, but the roster has no leases; set the roster again")
             }
-            Rejected::UnknownMember(id)
-            | Rejected::Unlisted(id)
-            | Rejected::ChangesQuorum(id)
-            | Rejected::OtherRoster(id)
-            | Rejected::CannotForward(id)
-            | Rejected::GaveUpVote(id) => text.replacen(&id.to_string(), &self.name_of(*id), 1),
             _ => text,
         }
     }
@@ -138,7 +135,10 @@ impl<'a> Explainer<'a> {
             .filter(|replica| !missing.contains(&replica.id))
             .map(|replica| self.name_of(replica.id))
             .collect();
-        let holders = if names.is_empty() { "another voter".into() } else { join_names(&names) };
+        if names.is_empty() {
+            return None;
+        }
+        let holders = join_names(&names);
 
         let cause = if self.extended.registers.trust_disk {
             "a recent change of the voters, or a torn, damaged or lost log"
@@ -146,7 +146,7 @@ impl<'a> Explainer<'a> {
             "a restart without `registers.trust_disk`"
         };
         Some(format!(
-            ". The other voters are no majority: the copy on {holders} does not count yet, probably because of \
+            ". The other voters are no majority: the copy on {holders} does not count yet, as happens after \
              {cause}. If a missing voter is permanently lost, remove it and recover the registers"
         ))
     }
@@ -173,10 +173,25 @@ impl<'a> Explainer<'a> {
         })
     }
 
+    /// Names the members for which the registers wait, if none of them votes or runs, as after a forced roster.
+    pub(super) fn lost_former_voters(self) -> Option<String> {
+        let RegisterState::WaitingFor(missing) = self.subsystems.register_view().state()? else { return None };
+        let is_lost = |id: &NodeId| {
+            !self.subsystems.quorum_view().votes(*id) && self.subsystems.membership.peers().live_addr(*id).is_none()
+        };
+        (!missing.is_empty() && missing.iter().all(is_lost)).then(|| self.names_of(&missing))
+    }
+
     /// Explains why the registers delay a change of the voters, if they do.
     fn explain_unsettled_replicas(self) -> Option<String> {
         let registers = self.subsystems.register_view();
         let state = registers.state().filter(|_| registers.is_in_use())?;
+        if let Some(former) = self.lost_former_voters() {
+            return Some(format!(
+                "the voters cannot change before a recovery: the registers wait for the former voters {former}; if \
+                 they are permanently lost, run `bruit register recover` first"
+            ));
+        }
         if state != RegisterState::Serving {
             let reason = self.register_state(&state);
             return Some(format!("the voters cannot change while the registers are unavailable: {reason}"));
@@ -243,7 +258,7 @@ impl<'a> Explainer<'a> {
                 "only the leader can change the roster, and there is no leader yet; retry in a few seconds"
                     .to_owned()
             },
-            |missing| format!("no leader: {missing}. If they are permanently lost, force a new roster"),
+            |missing| format!("no leader: {missing}. Only if they are permanently lost, run `bruit recover`"),
         )
     }
 
@@ -285,8 +300,14 @@ impl<'a> Explainer<'a> {
         Some(format!("{}; {}. Start {count} of them", Reason::Votes(tally), clauses.join(", and ")))
     }
 
+    pub(super) fn names_of(self, ids: &[NodeId]) -> String {
+        let mut names: Vec<String> = ids.iter().map(|id| self.name_of(*id)).collect();
+        names.sort();
+        join_names(&names)
+    }
+
     /// Returns a node's name from its record or from the roster, or its id if neither has a name.
-    fn name_of(self, id: NodeId) -> String {
+    pub(super) fn name_of(self, id: NodeId) -> String {
         let member = self.subsystems.membership.members.member(id).map(|member| member.name.into_owned());
         let seat = || Some(self.subsystems.quorum_view().roster()?.nodes.get(&id)?.name.clone());
         member.or_else(seat).filter(|name| !name.is_empty()).unwrap_or_else(|| id.to_string())

@@ -99,10 +99,10 @@ impl Builder {
         self.plan.safety = until;
     }
 
-    /// Makes every member request the same roster change and a report, which the leader then runs (rule J8).
+    /// Makes every member request the same roster change, a report and a stop check (rule J8).
     fn administer(&mut self, change: RosterChange, at: Duration) {
         for node in (0..self.plan.nodes).map(Index) {
-            for op in [AdminOp::ChangeRoster(change.clone()), AdminOp::RegisterStatus] {
+            for op in [AdminOp::ChangeRoster(change.clone()), AdminOp::RegisterStatus, AdminOp::CheckStop(None)] {
                 let command = Command::Administer(AdminRequest::new(op).within(self.lease() * 3));
                 self.act(at, Op::Command { node, command });
             }

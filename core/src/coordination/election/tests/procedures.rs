@@ -396,3 +396,41 @@ fn removed_data_voter_does_not_block_the_first_register_write() {
     assert!(cluster.administer(AdminOp::RemoveVoter(NodeId(3))).is_ok());
     assert!(cluster.register(RegisterRequest::put("key", "value")).is_ok());
 }
+
+// Rule J10.
+#[test]
+fn survivor_without_any_peer_recovers_from_a_lost_majority() {
+    for restarts in [false, true] {
+        let mut cluster = Cluster::running(3);
+        cluster.register(RegisterRequest::put("key", "value")).expect("the registers serve");
+        cluster.lan.nodes.retain(|id, _| *id == 1);
+        if restarts {
+            cluster.start([1], |_| {});
+        }
+
+        let result = cluster.administer(AdminOp::RecoverMajority(vec![NodeId(1)]));
+        assert_eq!(result, Ok(AdminResponse::Recovered { keys: 1 }), "restarts: {restarts}");
+    }
+}
+
+// Rule J9.
+#[test]
+#[ignore = "long"]
+fn stop_check_names_differing_leases_and_permits_their_rolling_restart() {
+    for voters in [3, 4] {
+        let mut cluster = Cluster::running(voters);
+        cluster.register(RegisterRequest::put("key", "value")).expect("the registers serve");
+
+        for lease in [FAST_LEASE, config(ElectionMode::Lease).election.lease] {
+            for id in 1..=voters {
+                let result = cluster.administer(AdminOp::CheckStop(Some(NodeId(id))));
+                let Ok(AdminResponse::SafeToStop { warnings }) = result else {
+                    panic!("voter {id} of {voters}, to {lease:?}: {result:?}")
+                };
+                assert_eq!(warnings.iter().any(|warning| warning.starts_with("leases differ")), id > 1);
+                cluster.start([id], |start| start.config.election.lease = lease);
+            }
+        }
+        assert!(cluster.administer(AdminOp::CheckStop(None)).is_ok());
+    }
+}

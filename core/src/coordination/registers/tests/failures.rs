@@ -318,9 +318,22 @@ fn error_names_the_torn_log_that_makes_a_missing_voter_necessary() {
     cluster.restart(&[1, 2]);
 
     let error = cluster.get().expect_err("one of the two voters does not count");
-    for (id, holder) in [(1, "node-1"), (2, "node-1"), (4, "another voter")] {
+    for id in [1, 2] {
         let text = cluster.lan.nodes[&id].explain_register_error(&error);
-        let parts = ["waiting for node-3", &format!("the copy on {holder}"), "torn", "recover"];
+        let parts = ["waiting for node-3", "the copy on node-1", "torn", "recover"];
         assert!(parts.iter().all(|part| text.contains(part)), "{text}");
     }
+
+    let text = cluster.lan.nodes[&4].explain_register_error(&error);
+    assert!(text.contains("waiting for node-3") && !text.contains("torn"), "it knows no copy: {text}");
+}
+
+#[test]
+fn isolated_member_reports_only_that_the_leader_is_silent() {
+    let mut cluster = Cluster::new();
+    cluster.lan.inbound_blocked.push(4);
+
+    let error = cluster.get().expect_err("no result arrives");
+    let text = cluster.lan.nodes[&4].explain_register_error(&error);
+    assert!(text.contains("this leader has not responded") && !text.contains("recover"), "{text}");
 }
