@@ -3,6 +3,7 @@
 mod backup;
 pub(crate) mod connection;
 pub(crate) mod follow;
+mod force;
 pub(crate) mod join;
 pub(crate) mod kv;
 pub(crate) mod lock;

@@ -27,6 +27,7 @@ pub(crate) mod key_source;
 mod options;
 mod sources;
 
+use bruit_driver::options::preset_register_timeout;
 use bruit_driver::overlay;
 use bruit_udp::core::{BroadcastConfig, Config, ExtendedConfig};
 use clap::ValueEnum as _;
@@ -58,8 +59,11 @@ pub(crate) fn load(
         ));
     };
 
-    let (config, extended) = apply_overrides(preset(args.preset, cluster), settings, from_option)
+    let (config, mut extended) = apply_overrides(preset(args.preset, cluster), settings, from_option)
         .map_err(|error| Failure::Usage(with_location(&error)))?;
+    let name = args.preset.to_possible_value().expect("no preset is hidden");
+    extended.registers.timeout = extended.registers.timeout.or(preset_register_timeout(name.get_name()));
+
     config.validate().and_then(|()| extended.validate(&config)).map_err(|error| {
         let text = error.to_string();
         let is_option = from_option.is_some() && text.starts_with("cluster ");

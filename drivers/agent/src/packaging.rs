@@ -154,3 +154,10 @@ fn image_is_built_and_used_with_the_tag_of_this_version() {
         assert_eq!(used, image);
     }
 }
+
+#[test]
+fn kubernetes_state_of_workers_does_not_block_the_autoscaler() {
+    for worker in [object(MANIFEST, "Deployment"), LIBRARY_MANIFEST] {
+        assert_eq!(field(worker, "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: "), "state");
+    }
+}

@@ -75,6 +75,9 @@ pub(crate) const REQUEST_TOO_LARGE: &str =
 /// How long a roster change waits for the previous change to be committed.
 pub(crate) const ROSTER_COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The time that a recovery may need to transfer the registers. 4 MiB take this long at 56 kbit/s.
+pub(crate) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
+
 /// How long a member that leaves permanently waits for its vote to be removed.
 pub(crate) const VOTE_REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a leave waits for acknowledgements by default.
@@ -292,6 +295,16 @@ pub(crate) enum Request {
     RemoveVoter {
         member: String,
     },
+    CanStop {
+        voter: Option<String>,
+        within_ms: u64,
+    },
+    Recover {
+        survivors: Vec<String>,
+    },
+    /// Lets later administrative requests on this connection reply with any number of `Note` before their result.
+    /// They are then cancelled if the connection closes.
+    EnableNotes {},
     SetDomain {
         domain: String,
         active: bool,
@@ -488,6 +501,13 @@ pub(crate) enum Reply {
     Shards(Vec<ShardSetView>),
     ShardOwner(ShardOwnerView),
     Roster(RosterFile),
+    SafeToStop {
+        warnings: Vec<String>,
+    },
+    /// What a request waits for, or a warning.
+    Note {
+        text: String,
+    },
     /// The roster was changed. `absent` lists its nodes that have never been seen as members.
     Adopted {
         roster: String,

@@ -467,6 +467,7 @@ impl Driver {
             name: &self.monitoring.name,
             has_named_voters: !self.monitoring.voters.is_empty(),
             is_leaving: self.is_leaving(),
+            has_state_dir: self.store.is_some(),
             abandon_reason: self.shard_users.abandon_reason,
         };
         self.log.push(&notice, &self.node, circumstances);

@@ -84,7 +84,7 @@ pub use driver::live::{LiveView, MemberMap};
 pub use driver::{Driver, LastWrites, SendAnew, Settings, Started};
 pub use error::register::RegisterError;
 pub use error::{AcquireError, JoinError, RequestError, RotateError, StartError, ValueError};
-pub use monitoring::health::HealthWarning;
+pub use monitoring::health::{HealthWarning, WarningId};
 pub use monitoring::metrics::{Metric, Metrics};
 pub use monitoring::stop::StopReason;
 pub use platform::entropy::new_key;

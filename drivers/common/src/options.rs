@@ -88,12 +88,20 @@ pub fn is_unknown_variable(name: &str) -> bool {
 pub fn preset(name: &str, cluster: &str) -> Result<Config, String> {
     match name {
         "lan" => Ok(Config::lan(cluster)),
+        "fast" => Ok(Config::fast(cluster)),
         "wan" => Ok(Config::wan(cluster)),
         "local" => Ok(Config::local(cluster)),
         "memberlist-lan" => Ok(Config::memberlist_lan(cluster)),
         "memberlist-wan" => Ok(Config::memberlist_wan(cluster)),
-        _ => Err("must be one of lan, wan, local, memberlist-lan, memberlist-wan".to_owned()),
+        _ => Err("must be one of lan, fast, wan, local, memberlist-lan, memberlist-wan".to_owned()),
     }
+}
+
+/// Returns the `registers.timeout` that the preset with this name sets. `fast` keeps that of `lan`, because a shorter
+/// lease speeds up neither disks nor transfers.
+#[must_use]
+pub fn preset_register_timeout(name: &str) -> Option<std::time::Duration> {
+    (name == "fast").then_some(std::time::Duration::from_secs(10))
 }
 
 /// Parses the term of lease renewals: a duration, or `off` for a whole lease.

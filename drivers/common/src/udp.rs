@@ -101,7 +101,7 @@ pub mod exports {
     pub use crate::driver::live::{LiveView, MemberMap};
     pub use crate::error::register::RegisterError;
     pub use crate::error::{AcquireError, JoinError, RequestError, RotateError, StartError, ValueError};
-    pub use crate::monitoring::health::HealthWarning;
+    pub use crate::monitoring::health::{HealthWarning, WarningId};
     pub use crate::monitoring::metrics::{Metric, Metrics};
     pub use crate::monitoring::stop::StopReason;
     pub use crate::platform::entropy::new_key;
@@ -202,7 +202,7 @@ macro_rules! public_names {
             #[doc(inline)]
             pub use $crate::udp::exports::{
                 Answer, Clock, Command, Direction, DriverStats, HealthWarning, Metric, Node, Phase, PingId,
-                Slot, Stats, Status, Time, Traced,
+                Slot, Stats, Status, Time, Traced, WarningId,
             };
         }
 

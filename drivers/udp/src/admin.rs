@@ -1,6 +1,8 @@
 //! The blocking handle for administration.
 
-use bruit_core::admin::{AdminError, AdminResponse};
+use std::ops::ControlFlow;
+
+use bruit_core::admin::{AdminError, AdminRequest, AdminResponse};
 use bruit_driver::udp::{AdminCall, AdminClient};
 
 use crate::handle::Bruit;
@@ -26,6 +28,16 @@ pub struct Admin {
 
 impl Admin {
     bruit_driver::admin_methods!();
+
+    /// Runs a request. `observe` regularly gets what it waits for, and can cancel it. For the agent.
+    #[doc(hidden)]
+    pub fn run_observed(
+        &self,
+        request: AdminRequest,
+        observe: impl FnMut(Option<String>) -> ControlFlow<()>,
+    ) -> Result<AdminResponse, AdminError> {
+        self.client.run_observed(request, observe)
+    }
 }
 
 /// # Administration

@@ -149,7 +149,11 @@ spec:
   template:
     metadata:
       labels: { app: bruit-worker, bruit-cluster: shop }
-      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7980" }
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "7980"
+        # An emptyDir would otherwise keep the cluster autoscaler from removing the pod's node.
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: state
     spec:
       enableServiceLinks: false
       # Covers the application's shutdown, and then the agent's leave, which takes up to 5 s.

@@ -12,7 +12,11 @@ spec:
     metadata:
       # The second label adds the pod to the DNS name in BRUIT_JOIN.
       labels: { app: ledger, bruit-cluster: shop }
-      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "8080" }
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "8080"
+        # An emptyDir would otherwise keep the cluster autoscaler from removing the pod's node.
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: state
     spec:
       enableServiceLinks: false
       # Must exceed the timeout that the service passes to `leave`, during which it hands over its shards.

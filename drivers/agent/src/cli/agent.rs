@@ -161,6 +161,8 @@ pub(crate) struct ConfigArgs {
 pub(crate) enum Preset {
     /// For one data centre.
     Lan,
+    /// Like lan, with a failover in five seconds. A pause of four seconds costs a lock.
+    Fast,
     /// For a cluster across continents.
     Wan,
     /// For a single host.

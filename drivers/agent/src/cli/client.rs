@@ -191,6 +191,36 @@ pub(crate) enum ClientCommand {
     ///
     /// Exit codes: 0 healthy, 1 not healthy, 2 no agent reachable.
     Health,
+    /// Check that it is safe to stop a voter.
+    ///
+    /// It is safe if all other voters respond, are healthy and form a majority, and the registers serve or are
+    /// unused. Any member can run the check. It reserves nothing, so stop only one voter at a time.
+    ///
+    /// Exit codes: 0 safe, 1 not safe, 2 no agent reachable.
+    CanStop {
+        /// The voter's name. Without it, all voters must be healthy, so that any one may stop.
+        voter: Option<String>,
+        /// How long to wait until the stop is safe, such as 2m.
+        #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = crate::base::duration::positive, allow_hyphen_values = true)]
+        wait: Duration,
+    },
+    /// Recover from the permanent loss of most voters.
+    ///
+    /// Makes the survivors the only voters, waits for their leader, and recovers the registers from their latest
+    /// copy. Acknowledged writes may be lost. Afterwards, add new voters with `bruit roster add`.
+    ///
+    /// The command refuses while another voter is alive. It cannot see a voter behind a network partition, so make
+    /// sure that the others have stopped, or a lock can have two holders. It is safe to repeat the command.
+    ///
+    /// Exit codes: 0 recovered, 1 refused or timed out, 2 no agent reachable, 3 usage error, 5 outcome unknown.
+    Recover {
+        /// The names of the voters that run and have kept their state directories.
+        #[arg(required = true, value_name = "SURVIVOR", value_delimiter = ',')]
+        survivors: Vec<String>,
+        /// Confirm that all other voters are permanently lost. Required.
+        #[arg(long)]
+        yes: bool,
+    },
     /// Show or replace the roster of voters and their domains.
     ///
     /// The roster lists the cluster's nodes and which of them vote. It can also assign nodes to domains, such
@@ -441,7 +471,7 @@ pub(crate) enum Keys {
 pub(crate) enum RosterCommand {
     /// Print the roster in the TOML format that `set` accepts.
     Show,
-    /// Give a vote to a running member.
+    /// Give a vote to a member. Waits up to a minute for it to join.
     Add {
         /// The member's name.
         member: String,
@@ -467,13 +497,16 @@ pub(crate) enum RosterCommand {
         file: PathBuf,
         /// Change the voters even though a majority of the current voters is permanently lost. If those
         /// voters are in fact running, lease elections can produce two leaders for a few seconds (split
-        /// brain).
+        /// brain). Prefer `bruit recover`, which refuses in that case, and also recovers the registers.
         #[arg(long)]
         force: bool,
         /// Force the roster on this member, such as a service without a control socket. By default, the
         /// agent that gets the command forces it.
         #[arg(long, value_name = "MEMBER", requires = "force")]
         on: Option<String>,
+        /// Do not ask on a terminal before a running voter loses its vote.
+        #[arg(long, requires = "force")]
+        yes: bool,
     },
 }
 

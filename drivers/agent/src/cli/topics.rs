@@ -8,7 +8,7 @@ use clap::{Command, Subcommand};
 use super::CliCommand;
 
 /// Each heading with its commands, in display order.
-const TOPICS: [(&str, &[&str]); 11] = [
+const TOPICS: [(&str, &[&str]); 12] = [
     ("Agent", &["agent", "config", "reload", "leave"]),
     ("Membership", &["members", "join", "peers", "tags", "ping", "why", "force-leave"]),
     ("Monitoring", &["info", "health", "top", "monitor", "stats"]),
@@ -20,6 +20,7 @@ const TOPICS: [(&str, &[&str]); 11] = [
         "Locks, shards, leader election and quorum",
         &["lock", "locks", "shards", "leader", "resign", "elect", "status", "roster", "domains"],
     ),
+    ("Maintenance of the voters", &["can-stop", "recover"]),
     ("Scheduled jobs", &["schedule", "schedules"]),
     ("Encryption", &["keygen", "keyring"]),
     ("Tools (no agent needed)", &["estimate", "replay", "archived", "completions", "man", "version"]),

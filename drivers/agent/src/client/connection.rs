@@ -11,7 +11,8 @@ use serde_json::json;
 
 use crate::base::duration::{format_ms, millis};
 use crate::base::failure::Failure;
-use crate::base::label::redact_keys;
+use crate::base::label::{harmless, redact_keys};
+use crate::base::output::warn;
 use crate::base::output::print;
 use crate::base::paths;
 use crate::base::paths::ignore_disconnect;
@@ -84,17 +85,38 @@ pub(crate) fn send(mut stream: &UnixStream, request: &Request) -> Result<(), Fai
 pub(crate) struct Agent<'a> {
     stream: &'a UnixStream,
     reader: BufReader<&'a UnixStream>,
+    /// Whether notes can precede the response.
+    has_notes: bool,
 }
 
 impl<'a> Agent<'a> {
     /// Sends a request.
     pub(crate) fn send(stream: &'a UnixStream, request: &Request) -> Result<Self, Failure> {
+        // An agent before 0.1.6 refuses to send notes, and still serves the request.
+        let has_notes = is_administrative(request);
+        if has_notes {
+            match Self::send(stream, &Request::EnableNotes {})?.reply(Some(RESPONSE_TIMEOUT)) {
+                Err(Failure::Refused(text)) if text.starts_with("cannot read") => {}
+                result => drop(result?),
+            }
+        }
+
         send(stream, request)?;
-        Ok(Self { stream, reader: BufReader::new(stream) })
+        Ok(Self { stream, reader: BufReader::new(stream), has_notes })
     }
 
-    /// Waits for the next response for at most `within`, or without limit.
+    /// Waits for the next response for at most `within`, or without limit. Prints the notes before it.
     pub(crate) fn response_line(&mut self, within: Option<Duration>) -> Result<String, Failure> {
+        loop {
+            let line = self.next_line(within)?;
+            match self.has_notes.then(|| serde_json::from_str(&line)) {
+                Some(Ok(Response::Ok(Reply::Note { text }))) => warn(&harmless(&text)),
+                Some(_) | None => return Ok(line),
+            }
+        }
+    }
+
+    fn next_line(&mut self, within: Option<Duration>) -> Result<String, Failure> {
         ignore_disconnect(self.stream.set_read_timeout(within))
             .map_err(|error| connection_failure(&error, within))?;
         let mut line = String::new();
@@ -114,6 +136,20 @@ impl<'a> Agent<'a> {
             Err(error) => Err(Failure::Refused(format!("cannot read the agent's response ({error})"))),
         }
     }
+}
+
+/// Returns whether a request can wait for an election or a join.
+const fn is_administrative(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::SetRoster { .. }
+            | Request::AddVoter { .. }
+            | Request::RemoveVoter { .. }
+            | Request::SetDomain { .. }
+            | Request::CanStop { .. }
+            | Request::Recover { .. }
+            | Request::RegisterRecover { .. }
+    )
 }
 
 /// A response on a connection that has sent `hello`.

@@ -19,12 +19,12 @@ use crate::cli::{ClientCommand, Domains, Format, Keys, KvCommand, MembersArgs, P
 use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
 use crate::client::text::{long_members_text, text};
 use crate::client::writes::{delete_write, payload, put_write};
-use crate::client::{follow, join, kv, lock, query, registers, schedules};
+use crate::client::{follow, force, join, kv, lock, query, registers, schedules};
 use crate::protocol::keyring::KeyView;
 use crate::protocol::member::MemberView;
 use crate::protocol::prometheus::{self, Labels};
 use crate::protocol::unknown_senders::unknown_senders_text;
-use crate::protocol::{DEFAULT_LEAVE_TIMEOUT, ROSTER_COMMIT_TIMEOUT, Reply, Request, VOTE_REMOVAL_TIMEOUT};
+use crate::protocol::{DEFAULT_LEAVE_TIMEOUT, RECOVERY_TIMEOUT, ROSTER_COMMIT_TIMEOUT, Reply, Request, VOTE_REMOVAL_TIMEOUT};
 
 /// How long a leave may first wait for the deadlines of lock clients: four leases of the slowest preset.
 const JOBS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -73,6 +73,15 @@ fn execute(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Res
     }
 
     let (request, processing_time) = request(command)?;
+    // The agent closes an idle connection, so the request gets a new one after the question.
+    if let ClientCommand::Roster { subcommand: RosterCommand::Set { force: true, yes, .. } } = command
+        && let Request::SetRoster { roster, .. } = &request
+        && force::warn_of_running_voters(&connect(control.clone())?, &roster.clone().roster())?
+        && !yes
+    {
+        force::confirm()?;
+    }
+
     let stream = connect(control)?;
     let mut agent = Agent::send(&stream, &request)?;
     if let ClientCommand::Listen { .. } | ClientCommand::Watch { .. } | ClientCommand::Monitor = command {
@@ -217,7 +226,7 @@ fn request(command: &ClientCommand) -> Result<(Request, Duration), Failure> {
         ClientCommand::Reload => Request::Reload {},
         ClientCommand::Domains { subcommand: None } => Request::Domains {},
         ClientCommand::Roster { subcommand: RosterCommand::Show } => Request::Roster {},
-        ClientCommand::Roster { subcommand: RosterCommand::Set { file, force, on } } => {
+        ClientCommand::Roster { subcommand: RosterCommand::Set { file, force, on, .. } } => {
             let request = Request::SetRoster { roster: roster(file)?, force: *force, member: on.clone() };
             return Ok((request, ROSTER_COMMIT_TIMEOUT));
         }
@@ -226,6 +235,19 @@ fn request(command: &ClientCommand) -> Result<(Request, Duration), Failure> {
         }
         ClientCommand::Roster { subcommand: RosterCommand::Remove { member } } => {
             return Ok((Request::RemoveVoter { member: member.clone() }, ROSTER_COMMIT_TIMEOUT));
+        }
+        ClientCommand::CanStop { voter, wait } => {
+            return Ok((Request::CanStop { voter: voter.clone(), within_ms: millis(*wait) }, *wait));
+        }
+        ClientCommand::Recover { survivors, yes: true } => {
+            return Ok((Request::Recover { survivors: survivors.clone() }, RECOVERY_TIMEOUT));
+        }
+        ClientCommand::Recover { survivors, yes: false } => {
+            return Err(Failure::Usage(format!(
+                "only {} would keep a vote, and acknowledged writes may be lost; make sure that all other voters \
+                 have stopped, and add --yes to confirm",
+                survivors.join(", ")
+            )));
         }
         ClientCommand::Leader { token: false } => Request::Leader {},
         ClientCommand::Leader { token: true } => Request::Token {},

@@ -90,7 +90,7 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Locks(locks) => locks_text(locks),
         Reply::Shards(sets) => shards_text(sets),
         Reply::ShardOwner(owner) => owner_text(owner),
-        Reply::LockWaits { text } | Reply::LockBusy { text } | Reply::LockLost { text } => {
+        Reply::LockWaits { text } | Reply::LockBusy { text } | Reply::LockLost { text } | Reply::Note { text } => {
             format!("{text}\n")
         }
         Reply::Locked(held) => format!("{}\n", held.token),
@@ -105,6 +105,10 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Domains(domains) => DomainView::table(domains),
         Reply::Leader(leader) => leader.text(),
         Reply::Token { token } => format!("{token}\n"),
+        Reply::SafeToStop { warnings } => {
+            let warnings: String = warnings.iter().map(|warning| format!("warning: {warning}\n")).collect();
+            format!("safe to stop\n{warnings}")
+        }
         Reply::Roster(roster) => roster.text(),
         Reply::Adopted { roster, absent, held_by } => {
             let absent = match absent.as_slice() {

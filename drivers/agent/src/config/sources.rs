@@ -148,6 +148,7 @@ fn fallback_value(
         let text = text.into_string();
         let text = text.map_err(|_| Failure::Usage(format!("{variable} is not valid UTF-8")))?;
         if let Some(values) = option.parse_variable(&text).map_err(Failure::Usage)? {
+            spelling.warnings.extend(file.and_then(|file| overridden_switch(option, &values, file)));
             return Ok(Some((values, Source::Variable)));
         }
     }
@@ -157,6 +158,19 @@ fn fallback_value(
     let source = format!("{}: line {line}: {}", file.path.display(), option.name());
     check_spelling(spelling, option, &source, &values.iter().map(OsString::from).collect::<Vec<_>>())?;
     Ok(Some((values.clone(), Source::File(*line))))
+}
+
+/// Returns a warning if a variable reverses a switch of the file. The file's author may not know of the variable,
+/// which the systemd unit sets, for example.
+fn overridden_switch(option: &AgentOption, values: &[String], file: &ConfigFile) -> Option<String> {
+    let in_file = file.options.get(option.name()).filter(|in_file| option.is_switch() && in_file.values != values)?;
+    Some(format!(
+        "{}: line {} has no effect, because {}={} overrides it; change or unset the variable",
+        file.path.display(),
+        in_file.line,
+        option.variable(),
+        values.concat()
+    ))
 }
 
 fn flag_values(flags: &ArgMatches, option: &AgentOption) -> Vec<String> {

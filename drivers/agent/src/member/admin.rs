@@ -1,19 +1,24 @@
-//! Handles the requests that change the roster, or inspect and recover the registers. The node forwards them to the
-//! member that can run them.
+//! Handles the requests that change the roster, check a stop, or inspect and recover the registers. The node
+//! forwards them to the member that can run them.
+
+mod operation;
 
 use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use bruit_udp::core::quorum::{Listed, NodeStatus, RosterChange, RosterVersion, Seat};
-use bruit_udp::{AdminError, Node, NodeId, Recovery, RegisterReport, Rejected};
+use bruit_driver::health::registers::describe;
+use bruit_udp::core::admin::{AdminOp, AdminResponse};
+use bruit_udp::{AdminError, Node, NodeId, Recovery, RegisterReport, RegisterState, Rejected};
 
-use crate::base::label::quoted;
+use crate::member::control::Caller;
 use crate::member::errors;
 use crate::member::handler::RequestHandler;
 use crate::protocol::refusal::{Code, Refusal};
 use crate::protocol::registers::{RecoverySource, RegisterStatusView};
-use crate::protocol::{ROSTER_COMMIT_TIMEOUT, Reply};
+use crate::protocol::{RECOVERY_TIMEOUT, ROSTER_COMMIT_TIMEOUT, Reply};
+use operation::Operation;
 
 /// How long the agent waits for a roster change to reach all members before it responds to the client.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,8 +26,6 @@ const REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long `bruit register status` waits for another member's report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The time that a recovery may need to transfer the registers. 4 MiB take this long at 56 kbit/s.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl RequestHandler {
     /// Changes the roster. `member` names the member that must run the change.
@@ -30,40 +33,57 @@ impl RequestHandler {
         &self,
         change: &RosterChange,
         member: Option<&str>,
+        caller: &Caller<'_>,
     ) -> Result<Reply, Refusal> {
-        let mut admin = self.bruit.admin().within(ROSTER_COMMIT_TIMEOUT);
-        if let Some(member) = member {
-            admin = admin.on(self.find(member)?);
-        }
-        self.adopted(admin.change_roster(change.clone()), Some(change))
+        let mut operation = Operation::start(&self.bruit, caller, ROSTER_COMMIT_TIMEOUT);
+        let member = member.map(|member| operation.await_member(member)).transpose()?;
+        self.adopted(operation.run(AdminOp::ChangeRoster(change.clone()), member), Some(change))
     }
 
-    pub(super) fn add_voter(&self, member: &str) -> Result<Reply, Refusal> {
-        let not_running = || format!("{} is not running; start it before you give it a vote", quoted(member));
-        let id = self.find(member).map_err(|_| not_running())?;
+    pub(super) fn add_voter(&self, member: &str, caller: &Caller<'_>) -> Result<Reply, Refusal> {
+        let mut operation = Operation::start(&self.bruit, caller, ROSTER_COMMIT_TIMEOUT);
 
-        match self.bruit.admin().within(ROSTER_COMMIT_TIMEOUT).add_voter(id) {
-            Err(error) if error.reason() == Some(&Rejected::UnknownMember(id)) => Err(not_running().into()),
-            result => self.adopted(result, None),
+        // Registers that need an operator may allow the change, but it does not repair them.
+        if self.bruit.read(|node| node.registers().is_in_use())
+            && let state @ (RegisterState::NeedsRecovery(_) | RegisterState::WaitingFor(_)) = self.bruit.registers().state()
+        {
+            caller.note(format!("warning: registers unavailable: {}", self.bruit.read(|node| describe(node, &state))));
+        }
+
+        let id = operation.await_member(member)?;
+        self.adopted(operation.run(AdminOp::AddVoter(id), None), None)
+    }
+
+    pub(super) fn remove_voter(&self, voter: &str, caller: &Caller<'_>) -> Result<Reply, Refusal> {
+        let mut operation = Operation::start(&self.bruit, caller, ROSTER_COMMIT_TIMEOUT);
+        let id = operation.find_voter(voter, !self.voters.is_empty())?;
+        self.adopted(operation.run(AdminOp::RemoveVoter(id), None), None)
+    }
+
+    pub(super) fn can_stop(&self, voter: Option<&str>, within: Duration, caller: &Caller<'_>) -> Result<Reply, Refusal> {
+        let mut operation = Operation::start(&self.bruit, caller, within);
+        let voter = voter.map(|voter| operation.find_voter(voter, true)).transpose()?;
+
+        // The check has no effect, so every failure means "not safe", and none is an unknown outcome.
+        match operation.run(AdminOp::CheckStop(voter), None) {
+            Ok(AdminResponse::SafeToStop { warnings, .. }) => Ok(Reply::SafeToStop { warnings }),
+            Ok(_) | Err(AdminError::Unknown) => Err("not safe to stop: the check was interrupted".into()),
+            Err(error) => Err(refusal(&error)),
         }
     }
 
-    pub(super) fn remove_voter(&self, voter: &str) -> Result<Reply, Refusal> {
-        // A lost voter may be known only from the roster.
-        let is_named = |(_, seat): &(&NodeId, &Seat)| seat.voter && seat.name == voter;
-        let id = self.bruit.read(|node| Some(*node.quorum().roster()?.nodes.iter().find(is_named)?.0));
-        let id =
-            id.ok_or_else(|| format!("{} is not a voter; `bruit status` lists the voters", quoted(voter)))?;
-
-        self.adopted(self.bruit.admin().within(ROSTER_COMMIT_TIMEOUT).remove_voter(id), None)
+    pub(super) fn recover_majority(&self, survivors: &[String], caller: &Caller<'_>) -> Result<Reply, Refusal> {
+        let mut operation = Operation::start(&self.bruit, caller, RECOVERY_TIMEOUT);
+        let ids: Result<Vec<_>, _> = survivors.iter().map(|survivor| operation.await_member(survivor)).collect();
+        recovered(operation.run(AdminOp::RecoverMajority(ids?), None))
     }
 
     fn adopted(
         &self,
-        result: Result<RosterVersion, AdminError>,
+        result: Result<AdminResponse, AdminError>,
         change: Option<&RosterChange>,
     ) -> Result<Reply, Refusal> {
-        let version = result.map_err(|error| {
+        let response = result.map_err(|error| {
             let now = self.bruit.clock().now();
             let explain = |node: &Node| errors::explain_roster_rejection(node, change, error.reason()?, now);
             match self.bruit.read(explain) {
@@ -71,6 +91,7 @@ impl RequestHandler {
                 None => refusal(&error),
             }
         })?;
+        let AdminResponse::Roster(version) = response else { return Err(refusal(&AdminError::Unknown)) };
         let held_by = self.await_roster_replication(version);
 
         let is_absent = |listed: &Listed<&Seat>| listed.status == NodeStatus::NeverSeen;
@@ -122,25 +143,30 @@ impl RequestHandler {
         })
     }
 
-    pub(super) fn register_recover(&self, source: RecoverySource) -> Result<Reply, Refusal> {
+    pub(super) fn register_recover(&self, source: RecoverySource, caller: &Caller<'_>) -> Result<Reply, Refusal> {
+        let mut operation = Operation::start(&self.bruit, caller, RECOVERY_TIMEOUT);
         let source = match source {
             RecoverySource::Latest => Recovery::Latest,
-            RecoverySource::Member(member) => Recovery::From(self.find(&member)?),
+            RecoverySource::Member(member) => Recovery::From(self.find(&member).or_else(|_| operation.await_member(&member))?),
             RecoverySource::Empty => Recovery::Empty,
         };
 
-        let result = self.bruit.admin().within(RECOVERY_TIMEOUT).recover_registers(source);
-        let keys = result.map_err(|error| match error.reason() {
-            Some(Rejected::NothingToRecover | Rejected::RecoveryAmbiguous) => {
-                format!("{error} (--from MEMBER, or --empty); `bruit archived` exports damaged copies").into()
-            }
-            Some(Rejected::NoRoster | Rejected::NoLeases) => {
-                Refusal::new(Code::NoVoters, errors::NO_REGISTER_VOTERS)
-            }
-            Some(_) | None => refusal(&error),
-        })?;
-        Ok(Reply::RegistersRecovered { keys })
+        recovered(operation.run(AdminOp::RecoverRegisters(source), None))
     }
+}
+
+fn recovered(result: Result<AdminResponse, AdminError>) -> Result<Reply, Refusal> {
+    let response = result.map_err(|error| match error.reason() {
+        Some(Rejected::NothingToRecover | Rejected::RecoveryAmbiguous) => {
+            let choices = "`bruit register recover` with --from MEMBER, or --empty";
+            format!("{error} ({choices}); `bruit archived` exports damaged copies").into()
+        }
+        Some(Rejected::NoRoster | Rejected::NoLeases) => Refusal::new(Code::NoVoters, errors::NO_REGISTER_VOTERS),
+        Some(_) | None => refusal(&error),
+    })?;
+
+    let AdminResponse::Recovered { keys } = response else { return Err(refusal(&AdminError::Unknown)) };
+    Ok(Reply::RegistersRecovered { keys })
 }
 
 fn refusal(error: &AdminError) -> Refusal {

@@ -8,6 +8,8 @@ use std::time::Duration;
 use std::{io, thread};
 
 use bruit_driver::log::REMOVED;
+use bruit_driver::health::wait_remedy;
+use bruit_driver::log::is_covered_by_state_dir;
 use bruit_driver::options::{DEFAULT_PORT, full_bind_address, is_unknown_variable};
 use bruit_driver::{JournalError, KeyFileError, Keys, StateError};
 use bruit_udp::core::limits::ZONE_BYTES_MAX;
@@ -115,12 +117,11 @@ fn run_member(
     let live_config = Arc::new(LiveConfig::new(options, &plan, tags, defaults));
 
     let keys = keys.map(|(_, from)| from);
-    let is_kv_persisted = args.state.is_some() && !config.store.persist_after.is_zero();
     let settings = (identity, args.config.preset, config, keys);
     let responders = Arc::new(QueryResponders::default());
     let recent = Arc::new(RecentActivity::default());
     let sinks: (&NoticeHub, _) = (&hub, Arc::clone(&recent));
-    let log_done = log_notices(bruit.clone(), sinks, logger.clone(), settings, is_kv_persisted)
+    let log_done = log_notices(bruit.clone(), sinks, logger.clone(), settings, args.state.is_some())
         .map_err(Failure::refused)?;
 
     let unsaved = UnsavedKeys::watch(&hub, logger.clone());
@@ -381,22 +382,21 @@ fn log_notices(
     (hub, recent): (&NoticeHub, Arc<RecentActivity>),
     logger: Logger,
     (identity, preset, config, keys): (Identity, Preset, Config, Option<String>),
-    is_kv_persisted: bool,
+    has_state_dir: bool,
 ) -> io::Result<Receiver<()>> {
     let (log_guard, log_done) = channel();
     // Store changes, query responses and lock lists go only to the clients that requested them.
-    let is_logged = move |notice: &DriverNotice| match notice.node() {
-        Some(
-            Notice::StoreChanged
-            | Notice::KvChanged
-            | Notice::Response { .. }
-            | Notice::QueryEnded { .. }
-            | Notice::LockList { .. },
-        ) => false,
-        // With a state directory, KV entries that no other member has received are restored at the next
-        // start, so they need no warning.
-        Some(Notice::KvNotHandedOver { .. }) => !is_kv_persisted,
-        _ => true,
+    let is_logged = |notice: &DriverNotice| {
+        !matches!(
+            notice.node(),
+            Some(
+                Notice::StoreChanged
+                    | Notice::KvChanged
+                    | Notice::Response { .. }
+                    | Notice::QueryEnded { .. }
+                    | Notice::LockList { .. },
+            )
+        )
     };
     let notices = hub.subscribe(is_logged);
 
@@ -405,10 +405,14 @@ fn log_notices(
         let member = |id| bruit.read(|node| member_details(node, id));
         let context = LogContext { identity, id: bruit.id(), preset, config, keys, member };
         for notice in notices {
-            if recent.take_top_ping(&notice) {
+            if recent.take_top_ping(&notice) || has_state_dir && is_covered_by_state_dir(&notice, &context.config) {
                 continue;
             }
-            let line = line(&notice, &context);
+
+            let mut line = line(&notice, &context);
+            if let Some(Notice::StartupWait(wait)) = notice.node() {
+                line.text += bruit.read(|node| wait_remedy(node, *wait));
+            }
             recent.record(&notice, &line);
             logger.print(&line, bruit.clock().now());
         }

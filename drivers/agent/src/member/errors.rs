@@ -32,7 +32,7 @@ pub(crate) fn explain_rejection(node: &Node, rejected: &Rejected) -> String {
             let missing = missing_voters(node).join(", ");
             format!(
                 "the roster loaded from disk is still unverified: {} of {} voters are back; missing: \
-                 {missing}. If they are permanently lost, run `bruit roster set FILE --force`",
+                 {missing}. Only if they are permanently lost, run `bruit recover`",
                 tally.up, tally.voters
             )
         }
@@ -114,7 +114,7 @@ fn not_leader(node: &Node, now: Time) -> String {
 
     match (node.election().leadership(), node.missing_votes()) {
         (Leadership::Vacant | Leadership::NoQuorum, Some(missing)) => format!(
-            "no leader: {}. If the missing voters are permanently lost, run `bruit roster set FILE --force`",
+            "no leader: {}. Only if the missing voters are permanently lost, run `bruit recover`",
             harmless(&missing)
         ),
         _ => harmless(&node.explain(&Rejected::NotLeader)),

@@ -166,10 +166,18 @@ impl RequestHandler {
             }
             Request::SetRoster { roster, force, member } => {
                 let change = if force { RosterChange::Force } else { RosterChange::Replace };
-                self.change_roster(&change(roster.roster()), member.as_deref())
+                self.change_roster(&change(roster.roster()), member.as_deref(), caller)
             }
-            Request::AddVoter { member } => self.add_voter(&member),
-            Request::RemoveVoter { member } => self.remove_voter(&member),
+            Request::AddVoter { member } => self.add_voter(&member, caller),
+            Request::RemoveVoter { member } => self.remove_voter(&member, caller),
+            Request::CanStop { voter, within_ms } => {
+                self.can_stop(voter.as_deref(), Duration::from_millis(within_ms), caller)
+            }
+            Request::Recover { survivors } => self.recover_majority(&survivors, caller),
+            Request::EnableNotes {} => {
+                caller.enable_notes();
+                Ok(Reply::Done {})
+            }
             Request::Leader {} => Ok(Reply::Leader(self.leader())),
             Request::Token {} => {
                 let not_leader = || format!("this member is not the leader; {}", bruit.read(errors::leader));
@@ -187,7 +195,7 @@ impl RequestHandler {
             }
             Request::Resign {} => self.command(Command::Resign),
             Request::SetDomain { domain, active } => {
-                self.change_roster(&RosterChange::SetActive { domain, active }, None)
+                self.change_roster(&RosterChange::SetActive { domain, active }, None, caller)
             }
             Request::Write(write) => self.write(write),
             Request::Get { key, owner } => self.get(&key, owner.as_deref()),
@@ -216,7 +224,7 @@ impl RequestHandler {
             Request::RegisterStatus {} => Ok(self.register_status()),
             Request::RegisterQuota {} => self.register_quota(),
             Request::RegisterTimeout {} => Ok(self.register_timeout()),
-            Request::RegisterRecover { source } => self.register_recover(source),
+            Request::RegisterRecover { source } => self.register_recover(source, caller),
             Request::Pending {} => Ok(Reply::Pending(bruit.read(queue_usage))),
         }
     }
@@ -305,16 +313,14 @@ impl RequestHandler {
 
     /// Returns the health warnings: the node's current conditions, and recent non-fatal errors.
     fn health_warnings(&self) -> Vec<HealthWarning> {
-        let now = self.bruit.clock().now();
-        let mut health_warnings =
-            self.bruit.read(|node| warnings::of(node, now, calendar_nanos(), &self.voters));
+        self.with_own_warnings(self.bruit.metrics().warnings)
+    }
 
-        health_warnings.extend(self.recent.warnings());
+    fn with_own_warnings(&self, of_driver: Vec<HealthWarning>) -> Vec<HealthWarning> {
+        let now = self.bruit.clock().now();
+        let mut health_warnings = self.recent.merged_with(of_driver);
         if let Readiness::Unstored(slot) = self.bruit.read(|node| node.readiness(now)) {
             health_warnings.extend(self.recent.overdue_write(slot));
-        }
-        if !self.bruit.unwritten_slots().is_empty() {
-            health_warnings.extend(self.recent.write_failure());
         }
         health_warnings
     }
@@ -478,7 +484,7 @@ impl RequestHandler {
     pub(crate) fn stats(&self) -> Metrics {
         // The agent's warnings quote its own log, and include those of its hooks.
         let mut metrics = self.bruit.metrics();
-        metrics.warnings = self.health_warnings();
+        metrics.warnings = self.with_own_warnings(metrics.warnings);
         metrics
     }
 

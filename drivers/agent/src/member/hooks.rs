@@ -28,7 +28,7 @@ use crate::member::log_line::Line;
 use crate::member::recent::RecentActivity;
 use crate::protocol::member::MemberView;
 use crate::protocol::queries::failed;
-use crate::protocol::warnings::HealthWarning;
+use crate::protocol::warnings::{HealthWarning, WarningId};
 
 /// The maximum number of concurrent query handlers.
 const QUERIES_MAX: usize = 16;
@@ -268,7 +268,7 @@ impl Hooks {
     /// Reports a handler failure in the log and as a health warning.
     fn report_failure(&self, option: &str, command: &str, reason: &str) {
         let text = format!("{option} {}: {reason}", quoted(command));
-        self.recent.record_warning(HealthWarning::new("command", text.clone()));
+        self.recent.record_warning(HealthWarning::new(WarningId::HookFailed, text.clone()));
         let fields = json!({ "option": option, "command": command, "text": reason });
         self.logger
             .print(&Line::new("command", text, fields).with_level(Level::WARN), self.bruit.clock().now());

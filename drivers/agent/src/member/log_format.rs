@@ -162,11 +162,11 @@ fn advice(notice: &Notice<'_>, context: &LogContext<impl Fn(NodeId) -> MemberDet
         Notice::AdmissionAsked { .. } => "; the agent admits it automatically".to_owned(),
         Notice::KvReturned { .. } => " (`bruit kv delete KEY`)".to_owned(),
         Notice::RosterSleeps { .. } => {
-            "; if the missing voters are permanently lost, run `bruit roster set FILE --force`".to_owned()
+            "; start the missing voters, and only if they are permanently lost, run `bruit recover`".to_owned()
         }
         Notice::LeftAside { .. } => "; `bruit archived --state DIR` lists the archived state".to_owned(),
         Notice::RegisterState(RegisterState::NeedsRecovery(_)) => {
-            "; run `bruit register recover` on this member".to_owned()
+            "; `bruit register status` lists the copies and the remedy".to_owned()
         }
         Notice::Elsewhere { .. } => "; check --advertise".to_owned(),
         _ => String::new(),
@@ -178,7 +178,7 @@ fn advice(notice: &Notice<'_>, context: &LogContext<impl Fn(NodeId) -> MemberDet
 fn mismatch_advice(field: &str, preset: Preset, config: &Config) -> String {
     let (setting, value) = shared_setting(field, config);
     let value_of = |preset| shared_setting(field, &config::preset(preset, "any")).1;
-    let others = [Preset::Lan, Preset::Wan, Preset::Local];
+    let others = [Preset::Lan, Preset::Fast, Preset::Wan, Preset::Local];
     let others = others.iter().filter(|other| value_of(**other) != value);
     let others: Vec<_> =
         others.map(|other| format!("{} with {}", value_of(*other), preset_name(*other))).collect();

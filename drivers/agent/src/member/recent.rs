@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use bruit_driver::health::warning_kind;
+use bruit_driver::health::warning_id;
 use bruit_udp::DriverNotice;
 use bruit_udp::core::{NodeId, Notice, Slot};
 
 use crate::base::duration::millis;
+use crate::base::label::redact_keys;
 use crate::member::log_line::Line;
 use crate::protocol::event::EventView;
-use crate::protocol::warnings::HealthWarning;
+use crate::protocol::warnings::{HealthWarning, WarningId};
 
 /// The maximum number of retained events.
 const EVENTS_MAX: usize = 64;
@@ -33,8 +34,6 @@ struct History {
     changes: VecDeque<(Instant, NodeId)>,
     /// The warnings about recent non-fatal errors, each with the time of its latest occurrence.
     warnings: VecDeque<(Instant, HealthWarning)>,
-    /// The latest failed write to the state directory.
-    write_failure: Option<HealthWarning>,
     /// The latest warning about an overdue disk write, for each slot (a unit of persisted state).
     overdue_writes: BTreeMap<Slot, HealthWarning>,
     /// The number of pings by `bruit top` that are in flight to each member.
@@ -44,19 +43,16 @@ struct History {
 impl RecentActivity {
     /// Records a notice and its log line.
     pub(crate) fn record(&self, notice: &DriverNotice, line: &Line) {
-        match warning_kind(notice).map(|kind| HealthWarning::new(kind, line.text.clone())) {
-            Some(warning) if matches!(notice, DriverNotice::Trouble(trouble) if trouble.is_write_failure()) =>
-            {
-                self.0.lock().unwrap_or_else(PoisonError::into_inner).write_failure = Some(warning);
-            }
-            Some(warning) => self.record_warning(warning),
-            None => {}
+        // The driver keeps the texts of these two warnings current.
+        let id = warning_id(notice).filter(|id| !matches!(id, WarningId::WriteFailed | WarningId::Discovery));
+        if let Some(id) = id {
+            self.record_warning(HealthWarning::new(id, line.text.clone()));
         }
 
         let time_ms = millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
         let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(Notice::Unstored { slot, .. }) = notice.node() {
-            history.overdue_writes.insert(*slot, HealthWarning::new("disk", line.text.clone()));
+            history.overdue_writes.insert(*slot, HealthWarning::new(WarningId::WriteFailed, line.text.clone()));
         }
 
         if history.events.len() >= EVENTS_MAX {
@@ -106,7 +102,7 @@ impl RecentActivity {
     }
 
     /// Returns the newest warnings that have not expired.
-    pub(crate) fn warnings(&self) -> Vec<HealthWarning> {
+    fn warnings(&self) -> Vec<HealthWarning> {
         let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let history = &mut history.warnings;
         while history.front().is_some_and(|(at, _)| at.elapsed() > RETENTION) {
@@ -115,10 +111,18 @@ impl RecentActivity {
         history.iter().map(|(_, warning)| warning.clone()).collect()
     }
 
-    /// Returns the warning about the latest failed disk write. The warning applies while the driver has
-    /// unwritten state.
-    pub(crate) fn write_failure(&self) -> Option<HealthWarning> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).write_failure.clone()
+    /// Returns the driver's active warnings in the words of the agent's log, and the warnings of the hooks.
+    pub(crate) fn merged_with(&self, of_driver: Vec<HealthWarning>) -> Vec<HealthWarning> {
+        let has_id = |warnings: &[HealthWarning], id| warnings.iter().any(|warning| warning.id == id);
+        let mut logged = self.warnings();
+        logged.retain(|warning| warning.id == WarningId::HookFailed || has_id(&of_driver, warning.id));
+
+        let mut warnings = of_driver;
+        warnings.retain(|warning| !has_id(&logged, warning.id));
+        for warning in &mut warnings {
+            warning.text = redact_keys(&warning.text);
+        }
+        [warnings, logged].concat()
     }
 
     /// Returns the warning about an overdue disk write to `slot`. The warning applies only while that write
@@ -200,7 +204,7 @@ mod tests {
     fn oldest_warning_is_dropped_when_the_list_is_full() {
         let recent = RecentActivity::default();
         for number in (0..10).chain([8]) {
-            recent.record_warning(HealthWarning::new("command", number.to_string()));
+            recent.record_warning(HealthWarning::new(WarningId::HookFailed, number.to_string()));
         }
         assert_eq!(recent.0.lock().expect("no thread has panicked").warnings.len(), WARNINGS_MAX);
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bruit_driver::health::describe_wait;
+use bruit_driver::health::{describe_wait, wait_remedy};
 use bruit_udp::core::quorum::{NodeStatus, QuorumState};
 use bruit_udp::core::{Node, Time};
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ use crate::base::table::table;
 use crate::base::voters::{departed_voters_hint, has_left};
 use crate::protocol::probation;
 use crate::protocol::probation::ON_PROBATION;
-use crate::protocol::warnings::{HealthWarning, NO_VOTERS_YET};
+use crate::protocol::warnings::{HealthWarning, NO_VOTERS_YET, WarningId};
 
 /// The local member's quorum state, and the nodes of the roster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -38,6 +38,9 @@ pub(crate) struct StatusView {
     /// The active health warnings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     concerns: Vec<String>,
+    /// The identity of each warning. An agent before 0.1.6 omits them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warning_ids: Vec<WarningId>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -90,13 +93,15 @@ impl StatusView {
             advice: departed_voters_hint(node),
             wait: node
                 .startup_wait(now)
-                .map(|wait| WaitView { left_ms: millis(wait.remaining), text: describe_wait(wait) }),
+                .map(|wait| WaitView { left_ms: millis(wait.remaining), text: describe_wait(wait) + wait_remedy(node, wait) }),
+            warning_ids: Vec::new(),
             concerns: Vec::new(),
         }
     }
 
     /// Adds the health warnings.
     pub(crate) fn with_warnings(mut self, concerns: Vec<HealthWarning>) -> Self {
+        self.warning_ids = concerns.iter().map(|concern| concern.id).collect();
         self.concerns = concerns.into_iter().map(|concern| concern.text).collect();
         self
     }
@@ -108,7 +113,10 @@ impl StatusView {
 
     /// Returns whether there is no roster yet, and no majority of `--voters` is alive to create it.
     fn waits_for_voters(&self) -> bool {
-        self.concerns.iter().any(|concern| concern.starts_with(NO_VOTERS_YET))
+        if self.warning_ids.is_empty() {
+            return self.concerns.iter().any(|concern| concern.starts_with(NO_VOTERS_YET));
+        }
+        self.warning_ids.contains(&WarningId::NoVotersYet)
     }
 
     pub(crate) fn text(&self) -> String {

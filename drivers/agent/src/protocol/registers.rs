@@ -151,9 +151,13 @@ impl RegisterStatusView {
         let reported_conflict =
             report.filter(|report| !report.histories.is_empty()).and_then(|report| report.problem.clone());
 
+        // Only the leader knows why the voters that respond are not enough.
+        let is_stalled = has_all_copies && matches!(state, RegisterState::WaitingFor(_));
+        let diagnosis = report.filter(|_| is_stalled).and_then(|report| report.problem.as_deref());
+
         Self {
             state: state_name(state).to_owned(),
-            text: describe(node, state),
+            text: diagnosis.map_or_else(|| describe(node, state), |text| harmless(text) + &remedy(node, state)),
             leader: leader(node).map(|id| node_label(node, id)),
             is_leader: leader(node) == Some(node.id()),
             keys: node.registers().keys(),
@@ -214,7 +218,7 @@ pub(crate) const fn state_name(state: &RegisterState) -> &'static str {
         RegisterState::Serving => "serving",
         RegisterState::NoLeader => "no_leader",
         RegisterState::OldRelease(_) => "old_release",
-        RegisterState::WaitingFor(_) => "waiting",
+        RegisterState::WaitingFor(_) | RegisterState::LeaderSilent(_) => "waiting",
         RegisterState::NeedsRecovery(_) => "needs_recovery",
         RegisterState::TooManyVoters => "too_many_voters",
         _ => "unavailable",

@@ -47,12 +47,17 @@ impl Flaw {
         if name.ends_with('#') {
             return Some(Self::Comment);
         }
-        if name.starts_with('$') || name.contains("${") || name.contains("$(") {
+        if name.starts_with('$') || Self::inner_variable(name).is_some() {
             return Some(Self::Variable);
         }
 
         let punctuation = list_punctuation(name).map(Self::Punctuation);
         Self::in_syntax(name).or_else(|| Self::invisible(name)).or(punctuation)
+    }
+
+    /// Finds a variable in the syntax of a shell or of Kubernetes, anywhere in a value.
+    pub(crate) fn inner_variable(text: &str) -> Option<Self> {
+        (text.contains("${") || text.contains("$(")).then_some(Self::Variable)
     }
 
     fn invisible(text: &str) -> Option<Self> {

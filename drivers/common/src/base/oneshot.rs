@@ -79,6 +79,10 @@ impl<T, E> Call<T, E> {
     /// Blocks like [`wait`](Self::wait). Returns `None` if the timeout elapses first.
     #[must_use]
     pub fn wait_timeout(self, timeout: Duration) -> Option<Result<T, E>> {
+        self.take_within(timeout)
+    }
+
+    pub(crate) fn take_within(&self, timeout: Duration) -> Option<Result<T, E>> {
         let waited =
             self.0.completed.wait_timeout_while(self.0.lock(), timeout, |state| state.result.is_none());
         waited.unwrap_or_else(PoisonError::into_inner).0.result.take()

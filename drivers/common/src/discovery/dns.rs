@@ -26,6 +26,8 @@ struct Entry {
     addrs: Vec<SocketAddr>,
     due: Time,
     failures: u32,
+    /// The first error since the last successful lookup.
+    error: Option<String>,
     /// Whether the last lookup had a definite result, which includes "no such name".
     answered: bool,
     /// The number of consecutive successful lookups during which this node had no peer or no quorum.
@@ -126,13 +128,14 @@ impl DnsCache {
                 } else {
                     (connectivity.backoff(entry.isolated_lookups + 1), entry.isolated_lookups + 1)
                 };
-                *entry = Entry { addrs, due: now + delay, failures: 0, answered: true, isolated_lookups };
+                *entry = Entry { addrs, due: now + delay, failures: 0, error: None, answered: true, isolated_lookups };
                 None
             }
             Err(error) => {
                 entry.due = now + connectivity.backoff(entry.failures);
                 entry.failures += 1;
                 entry.answered = is_not_found(&error);
+                entry.error.get_or_insert_with(|| error.clone());
                 (entry.failures == 1).then_some(error)
             }
         }
@@ -141,6 +144,11 @@ impl DnsCache {
     /// Returns whether DNS answered the last lookup of every name, even if only with "no such name".
     pub(crate) fn have_answered(&self) -> bool {
         self.entries.values().all(|entry| entry.answered)
+    }
+
+    /// Iterates over the names whose last lookup has failed, each with its error.
+    pub(crate) fn errors(&self) -> impl Iterator<Item = (String, String)> {
+        self.entries.iter().filter_map(|(name, entry)| entry.error.clone().map(|error| (name.clone(), error)))
     }
 
     /// Iterates over the names, each with its most recently resolved addresses.

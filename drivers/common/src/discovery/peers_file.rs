@@ -22,11 +22,13 @@ pub(crate) struct PeersFile {
     last_content: Option<Vec<u8>>,
     last_read_failed: bool,
     pub(crate) peers: Vec<Seed>,
+    /// What is wrong with the file as of the last read.
+    pub(crate) errors: Vec<Trouble>,
 }
 
 impl PeersFile {
     pub(crate) const fn new(path: PathBuf) -> Self {
-        Self { path, last_content: None, last_read_failed: false, peers: Vec::new() }
+        Self { path, last_content: None, last_read_failed: false, peers: Vec::new(), errors: Vec::new() }
     }
 
     /// Returns whether the last read succeeded.
@@ -44,15 +46,16 @@ impl PeersFile {
                     return Vec::new();
                 }
 
-                let troubles = self.load(&bytes);
+                self.errors = self.load(&bytes);
                 self.last_content = Some(bytes);
-                troubles
+                self.errors.clone()
             }
             Err(_) if self.last_read_failed => Vec::new(),
             Err(error) => {
                 self.last_read_failed = true;
                 self.last_content = None;
-                vec![self.trouble(error.to_string())]
+                self.errors = vec![self.trouble(error.to_string())];
+                self.errors.clone()
             }
         }
     }

@@ -65,6 +65,7 @@ struct ResolverState {
     answered: bool,
     stop: bool,
     shown: Vec<Source>,
+    errors: Vec<Trouble>,
 }
 
 #[derive(Debug, Default)]
@@ -148,6 +149,12 @@ impl Sources {
     #[must_use]
     pub fn have_answered(&self) -> bool {
         self.shared.lock().answered
+    }
+
+    /// Returns the errors of DNS and the peers file that still apply. [`Feed::Peers`] is sent again when they change.
+    #[cfg(feature = "udp")]
+    pub(crate) fn errors(&self) -> Vec<Trouble> {
+        self.shared.lock().errors.clone()
     }
 
     /// Returns the sources in use, with their addresses.
@@ -238,15 +245,18 @@ impl<A: Fn() -> Connectivity, F: FnMut(Feed)> Worker<A, F> {
         let mut addrs: Vec<_> = shown.iter().flat_map(|source| source.addrs.iter().copied()).collect();
         addrs.sort_unstable();
         addrs.dedup();
+        let unresolved = self.names.errors().map(|(name, error)| Trouble::Unresolved { name, error });
+        let errors: Vec<_> = self.file.iter().flat_map(|file| file.errors.clone()).chain(unresolved).collect();
 
         let mut state = self.shared.lock();
         state.shown = shown;
         let answered =
             self.names.have_answered() && self.file.as_ref().is_none_or(PeersFile::last_read_succeeded);
         // The initial lookup does not count as a change, because `Feed::LookedUp` reports it.
-        let has_changed = state.looked_up && answered != state.answered;
+        let has_changed = state.looked_up && (answered != state.answered || errors != state.errors);
         let republish = std::mem::take(&mut state.republish) || has_changed;
         state.answered = answered;
+        state.errors = errors;
         drop(state);
 
         if republish || addrs != self.published {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bruit_core::admin::{AdminError, AdminRequest, AdminResponse};
 use bruit_core::requests::RequestId;
-use bruit_core::{Command, Event, Notice, Outbox};
+use bruit_core::{Answer, Command, Event, Notice, Outbox};
 
 use super::Driver;
 use crate::base::oneshot::{Call, ResultSender};
@@ -39,19 +39,31 @@ impl AdminCallers {
 }
 
 impl Driver {
+    /// Starts a request, and also returns its id unless it is rejected.
     pub(crate) fn start_admin_request(
         &mut self,
         request: AdminRequest,
         out: &mut Outbox,
-    ) -> Call<AdminResponse, AdminError> {
+    ) -> (Call<AdminResponse, AdminError>, Option<RequestId>) {
         let (caller, call) = Call::channel();
         self.admin_callers.awaiting_id = Some(caller);
 
-        if let Some(Err(rejected)) = self.step(Event::Command(Command::Administer(request)), out) {
-            self.admin_callers.awaiting_id = None;
-            return Call::failed(self.node.refusal(rejected));
+        match self.step(Event::Command(Command::Administer(request)), out) {
+            Some(Ok(Answer::RequestStarted(id))) => (call, Some(id)),
+            Some(Err(rejected)) => {
+                self.admin_callers.awaiting_id = None;
+                (Call::failed(self.node.refusal(rejected)), None)
+            }
+            Some(Ok(_)) | None => (call, None),
         }
-        call
+    }
+
+    /// Ends a request, which may already have reached the member that runs it.
+    pub(crate) fn cancel_admin_request(&mut self, id: RequestId, out: &mut Outbox) {
+        if let Some(caller) = self.admin_callers.in_flight.remove(&id) {
+            self.step(Event::Command(Command::CancelRequest(id)), out);
+            caller.send(Err(AdminError::Unknown));
+        }
     }
 
     pub(super) fn on_admin_result(&mut self, id: RequestId, result: Result<AdminResponse, AdminError>) {

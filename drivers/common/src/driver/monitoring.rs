@@ -6,7 +6,7 @@ use bruit_core::Readiness;
 use bruit_core::quorum::Reason;
 
 use super::Driver;
-use crate::monitoring::health::{self, HealthWarning, RecentWarnings, WarningChanges};
+use crate::monitoring::health::{self, HealthWarning, RecentWarnings, WarningChanges, WarningId};
 use crate::monitoring::metrics::{EventCounters, Metric, Metrics};
 use crate::monitoring::stop::StopReason;
 use crate::schedule::{RunState, ScheduleStatus};
@@ -71,6 +71,11 @@ impl Driver {
         metrics.counters.extend(self.monitoring.counters.values());
         let schedules = self.monitoring.schedules.values();
         metrics.schedules = schedules.filter(|status| self.holds_lock(&status.name)).cloned().collect();
+        metrics.counters.push(Metric::new(
+            "runtime_stall_seconds",
+            self.supervisors.blocked_total.as_secs(),
+            "Total time of the periods of at least one lease in which the runtime of this member's tasks was blocked.",
+        ));
         metrics.gauges.push(Metric::new(
             "runtime_blocked_seconds",
             self.runtime_blocked_for().map_or(0, |time| time.as_secs().max(1)),
@@ -111,7 +116,7 @@ impl Driver {
     /// Returns the warnings that follow from the current state.
     fn state_warnings(&self) -> Vec<HealthWarning> {
         if let Some(reason) = self.stop_reason() {
-            return vec![HealthWarning::new("stopped", reason.to_string())];
+            return vec![HealthWarning::new(WarningId::Stopped, reason.to_string())];
         }
 
         let wall_nanos = self.environment.calendar_nanos();
@@ -122,9 +127,11 @@ impl Driver {
 
     /// Returns the warnings that recent errors have raised.
     fn error_warnings(&self) -> Vec<HealthWarning> {
-        let recent = &self.monitoring.warnings;
-        let write_failure = recent.write_failure().filter(|_| !self.unwritten_slots().is_empty());
-        recent.active(self.clock.now()).chain(write_failure).collect()
+        let has_ended = |id| {
+            id == WarningId::WriteFailed && self.unwritten_slots().is_empty()
+                || id == WarningId::KeyFileNotUpdated && self.node.key_changes().next().is_none()
+        };
+        self.monitoring.warnings.active(self.clock.now()).filter(|warning| !has_ended(warning.id)).collect()
     }
 
     /// Reports the health warnings that have started or ended since the last check.

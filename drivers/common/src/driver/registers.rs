@@ -187,8 +187,8 @@ impl Driver {
             reported.filter(|state| !matches!(state, RegisterState::Serving | RegisterState::Unused));
         match (obstacle, self.node.election().leadership()) {
             (Some(state), _) => state,
-            (None, Following { leader, .. }) => RegisterState::WaitingFor(vec![leader]),
-            (None, Leading { .. }) => RegisterState::WaitingFor(vec![self.node.id()]),
+            (None, Following { leader, .. }) => RegisterState::LeaderSilent(leader),
+            (None, Leading { .. }) => RegisterState::LeaderSilent(self.node.id()),
             (None, _) => RegisterState::NoLeader,
         }
     }

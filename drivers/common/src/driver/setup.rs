@@ -7,6 +7,7 @@ use bruit_core::{Command, Discovery, Event, Keyring, Outbox};
 
 use super::Driver;
 use crate::base::trouble::Trouble;
+use crate::monitoring::health::WarningId;
 
 /// The state of the initial DNS lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +66,7 @@ impl Driver {
 
     /// Sets the node's encryption keys.
     pub fn set_keyring(&mut self, keyring: Keyring, out: &mut Outbox) {
+        self.monitoring.warnings.end(WarningId::KeyFileUnusable);
         // The error can be ignored, because only a stopped node rejects a keyring.
         drop(self.step(Event::Command(Command::SetKeyring(keyring)), out));
     }

@@ -77,6 +77,8 @@ struct Supervisor {
 pub(super) struct Supervisors {
     all: Vec<Supervisor>,
     pub(super) next_check: Option<Time>,
+    /// The sum of all reported blocks. A blocked runtime often serves no metrics, so a gauge alone would hide them.
+    pub(super) blocked_total: Duration,
 }
 
 impl Driver {
@@ -148,6 +150,7 @@ impl Driver {
 
         let interval = self.heartbeat_interval();
         let ttl = self.node.config().election.lock_ttl();
+        let counted = self.runtime_blocked_for().unwrap_or_default();
         let mut changed = Vec::new();
         self.supervisors.all.retain_mut(|supervisor| {
             let Some(has_beaten) = supervisor.has_beaten.upgrade() else { return false };
@@ -161,6 +164,9 @@ impl Driver {
             }
             true
         });
+
+        let blocked = self.runtime_blocked_for().unwrap_or_default();
+        self.supervisors.blocked_total += blocked.saturating_sub(counted);
 
         let is_watching =
             self.supervisors.all.iter().any(|supervisor| supervisor.if_blocked != IfBlocked::Ignore);

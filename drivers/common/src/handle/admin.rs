@@ -1,5 +1,6 @@
 //! The runtime-independent part of the handle for administration.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,9 @@ use bruit_core::admin::{AdminError, AdminOp, AdminRequest, AdminResponse};
 
 use crate::base::oneshot::Call;
 use crate::handle::shared::{Shared, WakeUp};
+
+/// How often an observer is told of a wait. A shorter wait is not worth a message.
+const OBSERVATION_INTERVAL: Duration = Duration::from_millis(250);
 
 /// An administrative request that has started.
 pub type AdminCall = Call<AdminResponse, AdminError>;
@@ -39,7 +43,28 @@ impl<W: WakeUp> AdminClient<W> {
     pub fn start(&self, op: AdminOp) -> AdminCall {
         let mut request = AdminRequest::new(op).within(self.within);
         request.member = self.member;
-        self.shared.change(|driver, out| driver.start_admin_request(request, out))
+        self.shared.change(|driver, out| driver.start_admin_request(request, out)).0
+    }
+
+    /// Blocks until a request has ended. `observe` regularly gets what it waits for, and can cancel it.
+    #[doc(hidden)]
+    pub fn run_observed(
+        &self,
+        request: AdminRequest,
+        mut observe: impl FnMut(Option<String>) -> ControlFlow<()>,
+    ) -> Result<AdminResponse, AdminError> {
+        let (call, id) = self.shared.change(|driver, out| driver.start_admin_request(request, out));
+        let Some(id) = id else { return call.wait() };
+
+        loop {
+            if let Some(result) = call.take_within(OBSERVATION_INTERVAL) {
+                return result;
+            }
+            let wait = self.shared.lock().node().explain_admin_wait(id).map(str::to_owned);
+            if observe(wait).is_break() {
+                self.shared.change(|driver, out| driver.cancel_admin_request(id, out));
+            }
+        }
     }
 }
 
@@ -57,7 +82,8 @@ macro_rules! admin_methods {
             self
         }
 
-        /// Sets how long each operation waits for its result. The default is one minute.
+        /// Sets how long each operation waits for its result, including an election or a join that it needs.
+        /// The default is one minute.
         #[must_use]
         pub const fn within(mut self, within: std::time::Duration) -> Self {
             self.client.within = within;
@@ -83,7 +109,7 @@ macro_rules! admin_methods {
         ///
         /// # Errors
         ///
-        /// Fails like [`change_roster`](Self::change_roster), or if the member is not running.
+        /// Fails like [`change_roster`](Self::change_roster), or if the member does not join in time.
         pub $($async)? fn add_voter(
             &self,
             member: $crate::core::NodeId,
@@ -140,7 +166,50 @@ macro_rules! admin_methods {
             &self,
             source: $crate::core::registers::Recovery,
         ) -> Result<usize, $crate::core::admin::AdminError> {
-            let call = self.client.start($crate::core::admin::AdminOp::RecoverRegisters(source));
+            self.recovery_op($crate::core::admin::AdminOp::RecoverRegisters(source))$(.$await)?
+        }
+
+        /// Recovers from the permanent loss of a majority: makes the survivors the only voters, waits for their
+        /// leader, and recovers the registers. Returns the number of keys. **Acknowledged writes may be lost.**
+        ///
+        /// Make sure that the other voters have stopped. If they are only partitioned away, a lock can have two holders.
+        ///
+        /// # Errors
+        ///
+        /// Fails if another voter is alive, if the survivors are a majority, or if a step fails or times out. The
+        /// message says if the roster is already forced. It is safe to repeat the call.
+        pub $($async)? fn recover_majority(
+            &self,
+            survivors: &[$crate::core::NodeId],
+        ) -> Result<usize, $crate::core::admin::AdminError> {
+            self.recovery_op($crate::core::admin::AdminOp::RecoverMajority(survivors.to_vec()))$(.$await)?
+        }
+
+        /// Waits until it is safe to stop a voter, or any one voter if `voter` is `None`. All others must be ready and
+        /// form a majority, and the registers must serve or be unused.
+        ///
+        /// Returns warnings for the operator, such as differing leases. The check reserves nothing, so stop only one
+        /// voter at a time.
+        ///
+        /// # Errors
+        ///
+        /// Fails with the obstacle if the stop is not safe within the timeout.
+        pub $($async)? fn can_stop(
+            &self,
+            voter: Option<$crate::core::NodeId>,
+        ) -> Result<Vec<String>, $crate::core::admin::AdminError> {
+            let call = self.client.start($crate::core::admin::AdminOp::CheckStop(voter));
+            let $crate::core::admin::AdminResponse::SafeToStop { warnings, .. } = wait(call)$(.$await)?? else {
+                return Err($crate::core::admin::AdminError::Unknown);
+            };
+            Ok(warnings)
+        }
+
+        $($async)? fn recovery_op(
+            &self,
+            op: $crate::core::admin::AdminOp,
+        ) -> Result<usize, $crate::core::admin::AdminError> {
+            let call = self.client.start(op);
             let $crate::core::admin::AdminResponse::Recovered { keys } = wait(call)$(.$await)?? else {
                 return Err($crate::core::admin::AdminError::Unknown);
             };

@@ -2,6 +2,7 @@
 
 mod capacity;
 mod changes;
+mod id;
 mod recent;
 pub mod registers;
 
@@ -20,7 +21,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) use capacity::refused_join;
 pub(crate) use changes::WarningChanges;
 pub(crate) use recent::RecentWarnings;
-pub use recent::warning_kind;
+pub use recent::warning_id;
+pub use id::WarningId;
 
 use crate::base::text::{harmless, node_label, span};
 use crate::options::voter_list_flaw;
@@ -33,12 +35,13 @@ const STUCK_AFTER: Duration = ShardRequest::TIMEOUT;
 const NAMED_PEERS_MAX: usize = 3;
 
 /// The prefix of the warning that too few of the `--voters` are alive to create the first roster. The text
-/// must not change, because `bruit status --check` matches it, even in responses of older agents.
+/// must not change, because `bruit status --check` matches it if the client or the agent predates 0.1.6.
 pub const NO_VOTERS_YET: &str = "there are no voters yet";
 
 /// The remedy for voters whose roster no majority confirms.
-pub const UNCONFIRMED_REMEDY: &str = "start all voters. If they all run, half or more of them have lost their disks, or a crash of \
-    0.1.5 or earlier has interrupted the first start; then run `bruit roster set FILE --force` on one member";
+pub const UNCONFIRMED_REMEDY: &str = "check that all voters run and reach each other. Only if half or more of \
+    them have lost their disks, or a crash of 0.1.5 or earlier has interrupted the first start, run `bruit \
+    roster set FILE --force` on one member";
 
 /// A condition that needs an operator's attention, although the member may be ready.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,13 +54,16 @@ pub struct HealthWarning {
     /// The names of all affected peers, in a warning of the kind `congestion` or `mtu`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub peers: Vec<String>,
+    /// The condition. Match on it instead of the text.
+    #[serde(default, skip_serializing_if = "WarningId::is_unknown")]
+    pub id: WarningId,
 }
 
 impl HealthWarning {
     #[doc(hidden)]
     #[must_use]
-    pub fn new(kind: &str, text: String) -> Self {
-        Self { kind: kind.to_owned(), text, peers: Vec::new() }
+    pub fn new(id: WarningId, text: String) -> Self {
+        Self { kind: id.kind().to_owned(), text, peers: Vec::new(), id }
     }
 }
 
@@ -70,8 +76,8 @@ pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Ve
     let election = blocked_election(node, now).filter(|_| node.readiness(now) != Readiness::Unconfirmed);
 
     let warnings = [
-        election.map(|text| HealthWarning::new("leader", text)),
-        clock.map(|text| HealthWarning::new("clock", text)),
+        election.map(|text| HealthWarning::new(WarningId::ElectionBlocked, text)),
+        clock.map(|text| HealthWarning::new(WarningId::ClockSkew, text)),
         replication(node, now),
         congestion(node, now),
         lag(node, now),
@@ -79,7 +85,7 @@ pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Ve
         mixed_layers(node),
         reduced_voters(node),
         voters(node, voter_names),
-        unseen_voters(node),
+        unseen_voters(node, now),
         roster_without_leases(node),
         other_leases(node),
         diskless_voter(node),
@@ -95,7 +101,7 @@ fn replication(node: &Node, now: Time) -> Option<HealthWarning> {
         "replication stalled: writes have reached no other member for {stall}, and are lost if this member \
          fails; check the network for loss of large datagrams (`mtu`), and `broadcast.rate_bytes_max`"
     );
-    Some(HealthWarning::new("replication", text))
+    Some(HealthWarning::new(WarningId::ReplicationStalled, text))
 }
 
 /// The warning that this member has more data for some peers than they can receive.
@@ -113,7 +119,7 @@ pub(crate) fn congestion_of(mut peers: Vec<(String, Duration)>) -> Option<Health
          link and the receiver's CPU",
         list_peers(&peers)
     );
-    Some(HealthWarning { peers, ..HealthWarning::new("congestion", text) })
+    Some(HealthWarning { peers, ..HealthWarning::new(WarningId::Congestion, text) })
 }
 
 /// Returns a warning if this member has been behind the others for a long time.
@@ -123,7 +129,7 @@ fn lag(node: &Node, now: Time) -> Option<HealthWarning> {
         "lag: this member has been catching up on broadcasts or writes for {lag}, so its reads may be \
          outdated; check its link and CPU, or send less"
     );
-    Some(HealthWarning::new("lag", text))
+    Some(HealthWarning::new(WarningId::Lag, text))
 }
 
 /// Returns a warning if the paths to some peers drop long datagrams.
@@ -138,7 +144,7 @@ fn small_mtu(node: &Node) -> Option<HealthWarning> {
          members",
         list_peers(&peers)
     );
-    Some(HealthWarning { peers, ..HealthWarning::new("mtu", text) })
+    Some(HealthWarning { peers, ..HealthWarning::new(WarningId::SmallMtu, text) })
 }
 
 /// Returns a warning if only some members have the data layer.
@@ -154,7 +160,7 @@ fn mixed_layers(node: &Node) -> Option<HealthWarning> {
          others, so give it Layers::DATA",
         list_peers(&peers)
     );
-    Some(HealthWarning { peers, ..HealthWarning::new("layers", text) })
+    Some(HealthWarning { peers, ..HealthWarning::new(WarningId::MixedLayers, text) })
 }
 
 /// Returns a warning if the roster gives votes to members that cannot vote.
@@ -170,7 +176,7 @@ fn reduced_voters(node: &Node) -> Option<HealthWarning> {
          from the roster",
         list_peers(&peers)
     );
-    Some(HealthWarning { peers, ..HealthWarning::new("layers", text) })
+    Some(HealthWarning { peers, ..HealthWarning::new(WarningId::VoterWithoutCoordination, text) })
 }
 
 /// Returns a warning if the tasks of some shards take no requests.
@@ -185,7 +191,7 @@ fn stuck_shards(node: &Node, now: Time) -> Option<HealthWarning> {
          its work a timeout",
         list_peers(&shards)
     );
-    Some(HealthWarning::new("requests", text))
+    Some(HealthWarning::new(WarningId::StuckShards, text))
 }
 
 /// The warning that the runtime of the shards' and singletons' tasks has not run them for this long.
@@ -195,7 +201,7 @@ pub(crate) fn blocked_runtime(time: Duration) -> HealthWarning {
          to `spawn_blocking`, and see `Builder::give_up_if_blocked`",
         span(time)
     );
-    HealthWarning::new("runtime", text)
+    HealthWarning::new(WarningId::RuntimeBlocked, text)
 }
 
 /// Returns the reason why a member is not ready, as a warning for the log. Other events already log the quorum,
@@ -210,13 +216,16 @@ pub(crate) fn lasting_unreadiness(readiness: Readiness) -> Option<HealthWarning>
             | Readiness::NotVoting
             | Readiness::VotesIgnored
     );
-    needs_attention.then(|| HealthWarning::new("readiness", readiness.to_string()))
+    needs_attention.then(|| HealthWarning::new(WarningId::NotReady, readiness.to_string()))
 }
 
 /// Returns a warning if the roster names voters that this member has never seen.
-fn unseen_voters(node: &Node) -> Option<HealthWarning> {
+fn unseen_voters(node: &Node, now: Time) -> Option<HealthWarning> {
+    // A member that has just started, or is leaving, knows too little about the others.
     let quorum = node.quorum();
-    let roster = quorum.roster().filter(|_| node.is_joined() && !quorum.sleeps())?;
+    let has_settled = node.phase() == Phase::Running && now.since(quorum.since()) >= node.config().quorum.timeout;
+    let roster = quorum.roster().filter(|_| has_settled && node.is_joined() && !quorum.sleeps())?;
+
     let unseen = quorum.nodes().filter(|listed| {
         listed.seat.voter && listed.status == NodeStatus::NeverSeen && roster.is_active(&listed.seat.domain)
     });
@@ -225,11 +234,11 @@ fn unseen_voters(node: &Node) -> Option<HealthWarning> {
 
     (!names.is_empty()).then(|| {
         let text = format!(
-            "voter never seen: {} counts as down, and the first use of the registers needs all voters; start it, \
-             or check its name, or run `bruit roster remove`",
+            "voter never seen: this member has not heard of {} since its own start, so that vote counts as down; \
+             start the voter, or check its name",
             list_peers(&names)
         );
-        HealthWarning::new("voters", text)
+        HealthWarning::new(WarningId::VoterNotSeen, text)
     })
 }
 
@@ -251,10 +260,10 @@ pub fn voters(node: &Node, names: &[String]) -> Option<HealthWarning> {
         && let Some(flaw) = voter_list_flaw(names)
     {
         let list = harmless(&names.join(", "));
-        return Some(HealthWarning::new("voters", format!("{NO_VOTERS_YET}: {flaw}; the list is {list}")));
+        return Some(HealthWarning::new(WarningId::NoVotersYet, format!("{NO_VOTERS_YET}: {flaw}; the list is {list}")));
     }
 
-    let text = match quorum.first_roster(names) {
+    let (id, text) = match quorum.first_roster(names) {
         FirstRoster::Waits(missing) => {
             let local_name = node.me().map(|me| me.name.into_owned()).unwrap_or_default();
             let hint = if local_name.is_empty() || names.contains(&local_name) {
@@ -263,11 +272,12 @@ pub fn voters(node: &Node, names: &[String]) -> Option<HealthWarning> {
                 format!("; if this member, {}, should be a voter, check --name", harmless(&local_name))
             };
             let missing = harmless(&missing.join(", "));
-            format!("{NO_VOTERS_YET}: a majority of --voters must be running; missing: {missing}{hint}")
+            let text = format!("{NO_VOTERS_YET}: a majority of --voters must be running; missing: {missing}{hint}");
+            (WarningId::NoVotersYet, text)
         }
         FirstRoster::Exists if quorum.roster().is_none() => {
-            "waiting for another member's roster, which may be stale: run `bruit status` on the other members"
-                .to_owned()
+            let text = "waiting for another member's roster, which may be stale: run `bruit status` on the other members";
+            (WarningId::RosterAwaited, text.to_owned())
         }
         FirstRoster::Exists => {
             let roster_voters =
@@ -279,14 +289,15 @@ pub fn voters(node: &Node, names: &[String]) -> Option<HealthWarning> {
             }
 
             let roster_voters: Vec<_> = roster_voters.into_iter().map(harmless).collect();
-            format!(
+            let text = format!(
                 "--voters differs from the roster, which takes precedence; the voters are {}",
                 roster_voters.join(", ")
-            )
+            );
+            (WarningId::VotersDiffer, text)
         }
         FirstRoster::Own(_) | FirstRoster::Other(_) | _ => return None,
     };
-    Some(HealthWarning::new("voters", text))
+    Some(HealthWarning::new(id, text))
 }
 
 /// Returns a warning if this voter grants leases, but its roster was made as if it did not. An earlier release
@@ -298,7 +309,7 @@ fn roster_without_leases(node: &Node) -> Option<HealthWarning> {
     (is_unleased && grants_leases).then(|| {
         let text = "roster without leases: locks, shards and registers are disabled, although this voter grants \
                     leases; run `bruit roster set` again";
-        HealthWarning::new("leader", text.to_owned())
+        HealthWarning::new(WarningId::RosterWithoutLeases, text.to_owned())
     })
 }
 
@@ -322,7 +333,7 @@ fn other_leases(node: &Node) -> Option<HealthWarning> {
          members the same preset and settings",
         list_peers(&peers)
     );
-    Some(HealthWarning { peers, ..HealthWarning::new("leader", text) })
+    Some(HealthWarning { peers, ..HealthWarning::new(WarningId::LeasesDiffer, text) })
 }
 
 /// Returns a warning if this member should trust its disk, but has become a voter without one.
@@ -332,15 +343,27 @@ fn diskless_voter(node: &Node) -> Option<HealthWarning> {
     (lacks_disk && node.quorum().votes(node.id())).then(|| {
         let text = "diskless voter: the voters are declared persistent, but this one stores no votes, so it waits \
                     after each start; give it a state directory, and leave `election.durable` on";
-        HealthWarning::new("leader", text.to_owned())
+        HealthWarning::new(WarningId::DisklessVoter, text.to_owned())
     })
 }
 
-/// Describes how long a wait lasts, why, and what avoids it.
+/// Returns the setting that would avoid a wait, as a suffix for its description. It is empty if this member has it.
+#[must_use]
+pub fn wait_remedy(node: &Node, wait: StartupWait) -> &'static str {
+    let is_avoidable = wait.former_lease.is_none() && wait.reason != WaitReason::UnclaimedLocks;
+    let settings = node.extended_config();
+
+    // The switch does not trust a disk that the registers distrust.
+    if is_avoidable && !settings.election.trust_disk && settings.registers.trust_disk {
+        "; BRUIT_PERSISTENT_VOTERS avoids this wait in a new cluster and after a graceful stop, but not after a crash"
+    } else {
+        ""
+    }
+}
+
+/// Describes how long a wait lasts, and why.
 #[must_use]
 pub fn describe_wait(wait: StartupWait) -> String {
-    const REMEDY: &str = "BRUIT_PERSISTENT_VOTERS avoids this wait in a new cluster and after a graceful stop, but not after a crash";
-
     let time = span(wait.remaining);
     if let Some(former) = wait.former_lease {
         return format!(
@@ -353,11 +376,11 @@ pub fn describe_wait(wait: StartupWait) -> String {
     match wait.reason {
         WaitReason::Abstention => {
             format!(
-                "this voter abstains for {time}, because it may have granted a lease before its start; {REMEDY}"
+                "this voter abstains for {time}, because it may have granted a lease before its start"
             )
         }
         WaitReason::UnknownLocks => format!(
-            "no new locks or shards for up to {time}, because the voters do not know which are still held; {REMEDY}"
+            "no new locks or shards for up to {time}, because the voters do not know which are still held"
         ),
         WaitReason::UnclaimedLocks | _ => format!(
             "some locks or shards stay reserved for up to {time}, because their holders have not contacted the new \

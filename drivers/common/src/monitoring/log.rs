@@ -25,12 +25,13 @@ use std::net::SocketAddr;
 
 use bruit_core::locks::LockState;
 use bruit_core::shards::{ShardChange, ShardsState};
-use bruit_core::{Node, NodeId, Notice};
+use bruit_core::{Config, Node, NodeId, Notice};
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::NoSubscriber;
 
 use crate::base::text::harmless;
+use crate::monitoring::health::wait_remedy;
 use crate::subscriptions::notices::DriverNotice;
 
 mod kind;
@@ -70,6 +71,7 @@ pub(crate) struct Circumstances<'a> {
     pub(crate) name: &'a str,
     pub(crate) has_named_voters: bool,
     pub(crate) is_leaving: bool,
+    pub(crate) has_state_dir: bool,
     /// Why the driver is giving up a shard, if it is.
     pub(crate) abandon_reason: Option<&'static str>,
 }
@@ -77,6 +79,9 @@ pub(crate) struct Circumstances<'a> {
 impl LogQueue {
     /// Queues the event for a notice, unless its level is disabled.
     pub(crate) fn push(&mut self, notice: &DriverNotice, node: &Node, circumstances: Circumstances<'_>) {
+        if circumstances.has_state_dir && is_covered_by_state_dir(notice, node.config()) {
+            return;
+        }
         let mut kind = Kind::of(notice);
 
         // A leave ends the locks as planned, which needs no warning.
@@ -96,6 +101,14 @@ impl LogQueue {
     pub(crate) fn take(&mut self) -> LogEvents {
         LogEvents(std::mem::take(&mut self.0))
     }
+}
+
+/// Returns whether a notice warns of a loss that a state directory prevents. KV keys that no other member has
+/// received are restored at the next start, and a failed write has its own warning.
+#[doc(hidden)]
+#[must_use]
+pub fn is_covered_by_state_dir(notice: &DriverNotice, config: &Config) -> bool {
+    matches!(notice.node(), Some(Notice::KvNotHandedOver { .. })) && !config.store.persist_after.is_zero()
 }
 
 /// Adds the cause or the remedy that a notice alone does not show.
@@ -120,6 +133,7 @@ fn with_cause(text: String, notice: &DriverNotice, node: &Node, circumstances: C
         {
             format!("{text}. {NO_VOTERS_HINT}")
         }
+        Some(Notice::StartupWait(wait)) => text + wait_remedy(node, *wait),
         Some(_) | None => text,
     }
 }

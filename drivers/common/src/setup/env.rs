@@ -110,7 +110,7 @@ impl EnvSetup {
         variables.reject_unsupported()?;
 
         // `BRUIT_DEV` decides which defaults apply, so it is checked before the others.
-        let mut spelling = Spelling::default();
+        let mut spelling = Spelling::for_library();
         variables.check_spelling("BRUIT_DEV", &mut spelling)?;
         let is_dev = variables.switch("BRUIT_DEV")?;
         if is_dev {
@@ -128,6 +128,7 @@ impl EnvSetup {
         setup.env.lease_term =
             variables.parse("BRUIT_LEASE_TERM", options::lease_term)?.map(Option::unwrap_or_default);
         setup.has_persistent_voters = variables.switch("BRUIT_PERSISTENT_VOTERS")?;
+        setup.env.register_timeout = variables.trimmed("BRUIT_PRESET")?.and_then(|name| options::preset_register_timeout(&name));
         setup.env.spelling = spelling;
 
         let voters = variables.parse("BRUIT_VOTERS", options::voters)?.filter(|names| !names.is_empty());
@@ -188,6 +189,7 @@ impl NodeSetup {
     /// Applies the environment's choices to the final settings.
     pub(crate) fn apply_env_choices(&mut self) -> Result<(), StartError> {
         self.choose_election_settings();
+        self.extended.registers.timeout = self.extended.registers.timeout.or(self.env.register_timeout);
         let settings = &mut self.settings;
 
         // Only the random name makes it safe to skip the start-up waits.
@@ -575,6 +577,15 @@ mod tests {
         let mut dev = read(&[("BRUIT_DEV", "1")], &[]).expect("valid").setup;
         dev.settings.config.cluster = "shop".to_owned();
         assert!(dev.apply_env_choices().is_err());
+    }
+
+    #[test]
+    fn preset_fast_shortens_the_lease_but_not_the_register_timeout() {
+        let mut setup = read(&[("BRUIT_PRESET", "fast")], CLUSTER).expect("valid").setup;
+        setup.apply_env_choices().expect("no conflict");
+
+        assert_eq!(setup.settings.config.election.lease, Duration::from_millis(1_250));
+        assert_eq!(setup.extended.registers.timeout, Some(Duration::from_secs(10)));
     }
 
     #[test]

@@ -76,12 +76,24 @@ pub(crate) fn a_voter_change_needs_no_retry_for_the_responses(kinds: [DriverKind
 
 pub(crate) fn a_follower_changes_the_voters_through_the_leader(kinds: [DriverKind; 3]) {
     let [_a, b, c] = three_voters(kinds);
+    let warnings = match &b {
+        Node::Udp { bruit, .. } => bruit.admin().can_stop(Some(c.id())),
+        Node::Tokio { bruit, host, .. } => host.handle.block_on(bruit.admin().can_stop(Some(c.id()))),
+    };
+    assert_eq!(warnings, Ok(Vec::new()));
+
+    let recovery = match &b {
+        Node::Udp { bruit, .. } => bruit.admin().recover_majority(&[b.id()]),
+        Node::Tokio { bruit, host, .. } => host.handle.block_on(bruit.admin().recover_majority(&[b.id()])),
+    };
+    assert!(matches!(recovery.expect_err("all voters run").reason(), Some(Rejected::VoterAlive(_))));
+
     let remove = || match &b {
         Node::Udp { bruit, .. } => bruit.admin().remove_voter(c.id()),
         Node::Tokio { bruit, host, .. } => host.handle.block_on(bruit.admin().remove_voter(c.id())),
     };
 
-    // The follower may not have heard of the leader yet.
+    // On a busy host, the leader can lose its short lease, which leaves the outcome unknown.
     until("the leader accepts", || remove().is_ok() || !is_voter(&c));
     until("c has lost its vote", || !is_voter(&c));
 }

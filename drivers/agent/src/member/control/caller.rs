@@ -43,12 +43,13 @@ pub(crate) struct Caller<'a> {
     stream: UnixStream,
     unread: RefCell<Vec<u8>>,
     format: Cell<RefusalFormat>,
+    takes_notes: Cell<bool>,
     capacity: &'a Capacity,
 }
 
 impl<'a> Caller<'a> {
     pub(super) fn new(Connection { stream, unread, format }: Connection, capacity: &'a Capacity) -> Self {
-        Self { stream, unread: RefCell::new(unread), format: Cell::new(format), capacity }
+        Self { stream, unread: RefCell::new(unread), format: Cell::new(format), takes_notes: Cell::new(false), capacity }
     }
 
     pub(super) fn into_connection(self) -> Connection {
@@ -135,6 +136,23 @@ impl<'a> Caller<'a> {
     /// Sends an intermediate reply to the current request.
     pub(crate) fn reply(&self, reply: Reply) -> io::Result<()> {
         self.send(&Response::Ok(reply))
+    }
+
+    pub(crate) fn enable_notes(&self) {
+        self.takes_notes.set(true);
+    }
+
+    /// Sends a line for the user, unless the client would mistake it for the result.
+    pub(crate) fn note(&self, text: String) {
+        if self.takes_notes.get() {
+            let _ = self.reply(Reply::Note { text });
+        }
+    }
+
+    /// Returns whether the user has interrupted the request. A client without notes may have closed only its
+    /// sending side, and still wait.
+    pub(crate) fn has_cancelled(&self) -> bool {
+        self.takes_notes.get() && !self.is_connected()
     }
 
     /// Dedicates the connection to an endless stream of replies.

@@ -146,6 +146,9 @@ impl<W: WakeUp> Shared<W> {
     }
 
     fn report_discovery_state(&self, driver: &mut Driver, out: &mut Outbox) {
+        if let Some(errors) = self.with_resolver(Sources::errors) {
+            driver.monitoring.warnings.set_discovery_errors(&errors);
+        }
         if let Some(have_answered) = self.with_resolver(Sources::have_answered) {
             driver.set_answered(have_answered, out);
         }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use bruit_core::Node;
 use bruit_core::limits::LOCK_PLACES_MAX;
 
-use super::HealthWarning;
+use super::{HealthWarning, WarningId};
 
 /// A member warns once a table has reached this share of its limit.
 const WARNING_PERCENT: u64 = 80;
@@ -48,7 +48,7 @@ pub(super) fn warning(node: &Node) -> Option<HealthWarning> {
         |Table { entries, used, max, remedy }| format!("{used} of at most {max} {entries}, so {remedy}");
     let texts: Vec<String> = nearly_full.map(describe).collect();
 
-    (!texts.is_empty()).then(|| HealthWarning::new("capacity", format!("near a limit: {}", texts.join("; "))))
+    (!texts.is_empty()).then(|| HealthWarning::new(WarningId::NearLimit, format!("near a limit: {}", texts.join("; "))))
 }
 
 /// Describes the refusal of this member's join.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bruit_core::Time;
 
-use super::HealthWarning;
+use super::{HealthWarning, WarningId};
 use crate::base::trouble::Trouble;
 
 /// The shortest interval between two checks. They use the node's ticks, and never wake the event loop.
@@ -13,24 +13,24 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(900);
 /// A shorter warning is not logged, because every start and every election passes through some.
 const DURATION_MIN: Duration = Duration::from_secs(2);
 
-/// Identifies a warning by its kind and by the words before its values, which change while it lasts.
-type Subject = (String, String);
-
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 enum State {
     Pending { since: Time },
-    Logged,
+    /// The log has this text.
+    Logged(String),
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct WarningChanges {
-    active: BTreeMap<Subject, State>,
+    active: BTreeMap<WarningId, State>,
     next_check: Time,
 }
 
-fn subject(warning: &HealthWarning) -> Subject {
-    let condition = warning.text.split([':', ';']).next().unwrap_or_default();
-    (warning.kind.clone(), condition.to_owned())
+/// Returns the notice for the end of a warning, if its start was logged. It repeats the first words of that line.
+fn end_notice(id: WarningId, state: &State) -> Option<Trouble> {
+    let State::Logged(text) = state else { return None };
+    let condition = text.split([':', ';']).next().unwrap_or_default().to_owned();
+    Some(Trouble::WarningEnded { kind: id.kind().to_owned(), condition })
 }
 
 impl WarningChanges {
@@ -51,27 +51,21 @@ impl WarningChanges {
         let mut notices = Vec::new();
 
         for warning in warnings {
-            let subject = subject(warning);
-            if self.active.contains_key(&subject) {
-                continue;
-            }
-
-            let state = match before.remove(&subject).unwrap_or(State::Pending { since: now }) {
+            let state = match before.remove(&warning.id).unwrap_or(State::Pending { since: now }) {
                 State::Pending { since } if now.since(since) >= DURATION_MIN => {
                     notices.push(Trouble::Warning { kind: warning.kind.clone(), text: warning.text.clone() });
-                    State::Logged
+                    State::Logged(warning.text.clone())
                 }
-                state @ (State::Pending { .. } | State::Logged) => state,
+                state @ (State::Pending { .. } | State::Logged(_)) => state,
             };
-            self.active.insert(subject, state);
+            self.active.entry(warning.id).or_insert(state);
         }
-        for subject in logged.iter().map(subject) {
-            before.remove(&subject);
-            self.active.insert(subject, State::Logged);
+        for warning in logged {
+            before.remove(&warning.id);
+            self.active.insert(warning.id, State::Logged(warning.text.clone()));
         }
 
-        let ended = before.into_iter().filter(|(_, state)| matches!(state, State::Logged));
-        notices.extend(ended.map(|((kind, condition), _)| Trouble::WarningEnded { kind, condition }));
+        notices.extend(before.iter().filter_map(|(id, state)| end_notice(*id, state)));
         notices
     }
 }
@@ -86,7 +80,7 @@ mod tests {
         let mut log = Vec::new();
 
         for (second, mark) in (0..).zip(pattern.chars()) {
-            let warning = (mark == 'x').then(|| HealthWarning::new("lag", format!("lag: {second} s behind")));
+            let warning = (mark == 'x').then(|| HealthWarning::new(WarningId::Lag, format!("{second} s behind: wait")));
             let notices = changes.update(warning.as_slice(), &[], Time::from_secs(second));
             log.extend(notices.iter().map(Trouble::to_string));
         }
@@ -95,7 +89,7 @@ mod tests {
 
     #[test]
     fn warning_is_logged_once_although_its_values_change() {
-        assert_eq!(log_of(".xxxxx."), ["lag: 3 s behind", "resolved: lag"]);
+        assert_eq!(log_of(".xxxxx."), ["3 s behind: wait", "resolved: 3 s behind"]);
     }
 
     #[test]
@@ -106,7 +100,7 @@ mod tests {
     #[test]
     fn warning_from_a_logged_error_is_logged_only_at_its_end() {
         let mut changes = WarningChanges::default();
-        let full = [HealthWarning::new("disk", "cannot write kv.slot: disk full".to_owned())];
+        let full = [HealthWarning::new(WarningId::WriteFailed, "cannot write kv.slot: disk full".to_owned())];
 
         assert!((0..5).all(|second| changes.update(&[], &full, Time::from_secs(second)).is_empty()));
         assert_eq!(

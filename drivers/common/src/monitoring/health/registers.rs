@@ -4,7 +4,7 @@ use bruit_core::election::Leadership;
 use bruit_core::registers::RegisterState;
 use bruit_core::{Node, NodeId};
 
-use super::HealthWarning;
+use super::{HealthWarning, WarningId};
 use crate::base::text::{harmless, node_label};
 
 /// Returns the leader that this member knows.
@@ -58,13 +58,13 @@ pub(super) fn warnings(node: &Node) -> Vec<HealthWarning> {
     let conflict = node.explain_register_histories().filter(|_| !names_conflict).map(|text| harmless(&text));
     let unavailable = state.map(|state| format!("registers unavailable: {}", describe(node, &state)));
 
-    unavailable
-        .into_iter()
-        .chain(conflict)
-        .chain(diskless_warning(node))
-        .chain(quota_warning(node))
-        .map(|text| HealthWarning::new("registers", text))
-        .collect()
+    let texts = [
+        (WarningId::RegistersUnavailable, unavailable),
+        (WarningId::RegisterHistories, conflict),
+        (WarningId::RegistersNotDurable, diskless_warning(node)),
+        (WarningId::RegistersNearlyFull, quota_warning(node)),
+    ];
+    texts.into_iter().filter_map(|(id, text)| Some(HealthWarning::new(id, text?))).collect()
 }
 
 /// Warns when less than a fifth of the quota is free.

@@ -11,7 +11,7 @@ use bruit_core::{MemberState, Node, Readiness, Time, limits};
 use serde::{Deserialize, Serialize};
 
 use super::Metric;
-use crate::monitoring::health::{self, HealthWarning, NO_VOTERS_YET};
+use crate::monitoring::health::{self, HealthWarning, WarningId};
 
 /// Returns all gauges. `warnings` are the active health warnings.
 pub(super) fn all(node: &Node, now: Time, warnings: &[HealthWarning]) -> Vec<Metric> {
@@ -51,7 +51,7 @@ fn register_gauges(node: &Node) -> [Metric; 5] {
 
 fn coordination_gauges(node: &Node, now: Time, warnings: &[HealthWarning]) -> [Metric; 8] {
     let is_ready = node.readiness(now) == Readiness::Ready;
-    let awaits_voters = warnings.iter().any(|warning| warning.text.starts_with(NO_VOTERS_YET));
+    let awaits_voters = warnings.iter().any(|warning| warning.id == WarningId::NoVotersYet);
     let has_quorum = node.quorum().quorum_state() == QuorumState::Up && !awaits_voters;
 
     // Use `token(now)`, because only that method detects a lease or lock that has expired since the node's

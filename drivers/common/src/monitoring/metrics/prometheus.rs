@@ -3,6 +3,9 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
+use std::time::Duration;
+
+use bruit_core::requests::RequestStats;
 
 use super::{Metric, Metrics};
 use crate::base::text::harmless;
@@ -33,12 +36,12 @@ pub fn render(stats: &Metrics, label_source: Labels) -> String {
     let member = format!("cluster=\"{}\",node=\"{}\"", escaped(&stats.cluster), escaped(&stats.name));
     let labels = if label_source == Labels::Own { member.as_str() } else { "" };
 
-    let mut text = String::new();
+    let mut text = String::from_iter([lease_term(stats, labels), latencies(stats, labels)].into_iter().flatten());
     let mut push = |name: &str, kind: &str, help: &str, values: &[(String, u64)]| {
         let help = help.replace('\\', "\\\\").replace('\n', "\\n");
         let mut printed = write!(text, "# HELP bruit_{name} {help}\n# TYPE bruit_{name} {kind}\n");
         for (labels, value) in values {
-            let labels = if labels.is_empty() { String::new() } else { format!("{{{labels}}}") };
+            let labels = braced(labels);
             printed = printed.and_then(|()| writeln!(text, "bruit_{name}{labels} {value}"));
         }
         printed.expect("printing into a string cannot fail");
@@ -72,16 +75,68 @@ pub fn render(stats: &Metrics, label_source: Labels) -> String {
     text
 }
 
+/// Repeats `lease_term_ms` in seconds, the base unit of Prometheus. A [`Metric`] holds only integers.
+fn lease_term(stats: &Metrics, labels: &str) -> Option<String> {
+    const NAME: &str = "bruit_lease_term_seconds";
+    let seconds = Duration::from_millis(stats.get("lease_term_ms")?).as_secs_f64();
+    let help = "Duration of this leader's latest lease renewal, or 0 without a lease.";
+    Some(format!("# HELP {NAME} {help}\n# TYPE {NAME} gauge\n{NAME}{} {seconds}\n", braced(labels)))
+}
+
+/// Repeats the counters of the requests' latencies as one histogram, which `histogram_quantile` can read.
+fn latencies(stats: &Metrics, labels: &str) -> Option<String> {
+    const NAME: &str = "bruit_shard_request_duration_seconds";
+    let separator = if labels.is_empty() { "" } else { "," };
+    let bucket = |bound: &str, count: u64| format!("{NAME}_bucket{{{labels}{separator}le=\"{bound}\"}} {count}\n");
+
+    let help = "Latency of the requests to shards that got a response.";
+    let mut text = format!("# HELP {NAME} {help}\n# TYPE {NAME} histogram\n");
+    for bound in RequestStats::LATENCY_BOUNDS {
+        let count = stats.get(&format!("shard_requests_within_{}ms", bound.as_millis()))?;
+        text += &bucket(&bound.as_secs_f64().to_string(), count);
+    }
+
+    let count = stats.get("shard_requests_succeeded")?;
+    let sum = Duration::from_micros(stats.get("shard_request_microseconds")?).as_secs_f64();
+    text += &bucket("+Inf", count);
+    Some(text + &format!("{NAME}_sum{0} {sum}\n{NAME}_count{0} {count}\n", braced(labels)))
+}
+
+fn braced(labels: &str) -> String {
+    if labels.is_empty() { String::new() } else { format!("{{{labels}}}") }
+}
+
 fn escaped(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
-    use crate::monitoring::health::{HealthWarning, congestion_of};
+    use crate::monitoring::health::{HealthWarning, WarningId, congestion_of};
+
+    #[test]
+    fn durations_are_also_exported_in_seconds() {
+        let bucket = |millis| Metric::new(&format!("shard_requests_within_{millis}ms"), millis, "");
+        let mut counters = Vec::from([1, 10, 100, 1_000].map(bucket));
+        counters.push(Metric::new("shard_requests_succeeded", 1_001, ""));
+        counters.push(Metric::new("shard_request_microseconds", 2_500_000, ""));
+        let stats = Metrics {
+            name: "web-1".to_owned(),
+            id: "n1".to_owned(),
+            cluster: "docs".to_owned(),
+            schedules: Vec::new(),
+            counters,
+            gauges: vec![Metric::new("lease_term_ms", 1_250, "")],
+            warnings: Vec::new(),
+        };
+
+        let text = render(&stats, Labels::Scraper);
+        for sample in ["bucket{le=\"0.01\"} 10", "bucket{le=\"+Inf\"} 1001", "sum 2.5", "count 1001"] {
+            assert!(text.contains(&format!("\nbruit_shard_request_duration_seconds_{sample}\n")), "{text}");
+        }
+        assert!(text.contains("\nbruit_lease_term_seconds 1.25\n") && text.contains("_ms 1250\n"), "{text}");
+    }
 
     #[test]
     fn congested_peer_is_named_in_a_label() {
@@ -109,7 +164,7 @@ mod tests {
             schedules: Vec::new(),
             counters: vec![Metric::new("probes", 3, "Probes started.")],
             gauges: vec![Metric::new("health", 1, "One when well.")],
-            warnings: vec![HealthWarning::new("disk", "it is full".to_owned())],
+            warnings: vec![HealthWarning::new(WarningId::WriteFailed, "it is full".to_owned())],
         };
 
         let labelled = render(&stats, Labels::Own);
