@@ -14,6 +14,7 @@ mod documents;
 mod election;
 mod embedding;
 mod extended_config;
+mod failover;
 mod hash_ring;
 mod hostile;
 mod identity;

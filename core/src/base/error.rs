@@ -556,9 +556,17 @@ impl Rejected {
                 write!(f, "shard set not open: open it first, with weight 0 to only send requests")
             }
             Self::CannotVote(id) => write!(f, "member cannot vote: {}", name_of(*id)),
-            Self::VoterAlive(id) => write!(f, "recovery refused: the voter {} is alive, and would lose its vote; stop it, or name it as a survivor", name_of(*id)),
+            Self::VoterAlive(id) => write!(
+                f,
+                "recovery refused: the voter {} is alive, and would lose its vote; stop it, or name it as a survivor",
+                name_of(*id)
+            ),
             Self::CannotForward(id) => {
-                write!(f, "{} accepts no forwarded commands; it needs release 0.1.5 and all layers", name_of(*id))
+                write!(
+                    f,
+                    "{} accepts no forwarded commands; it needs release 0.1.5 and all layers",
+                    name_of(*id)
+                )
             }
             Self::MissingLayer => write!(
                 f,
@@ -608,14 +616,12 @@ impl Rejected {
             Self::RosterFinal => {
                 write!(f, "the roster has reached its maximum version and cannot be changed")
             }
-            Self::NotLeader => write!(
-                f,
-                "only the leader can change the roster: send the command to the leader"
-            ),
-            Self::TooFewVoters => write!(
-                f,
-                "too few voters are running to elect a leader after this change; start them first"
-            ),
+            Self::NotLeader => {
+                write!(f, "only the leader can change the roster: send the command to the leader")
+            }
+            Self::TooFewVoters => {
+                write!(f, "too few voters are running to elect a leader after this change; start them first")
+            }
             Self::NoElection => write!(f, "leader election is disabled on this member"),
             Self::VotersAtOnce => {
                 write!(f, "a change may add or remove only one voter, to prevent split brain")
@@ -629,7 +635,8 @@ impl Rejected {
             Self::InactiveDomain => write!(f, "this member's domain is inactive"),
             Self::ChangesQuorum(id) => write!(
                 f,
-                "adding or removing the vote of {} changes the quorum size; replace the whole roster", name_of(*id)
+                "adding or removing the vote of {} changes the quorum size; replace the whole roster",
+                name_of(*id)
             ),
             Self::Oneself => write!(f, "the target must be a member other than this one"),
             Self::Unreachable(addr) => write!(f, "{addr} is not a valid destination address"),
@@ -642,7 +649,8 @@ impl Rejected {
             }
             Self::OtherRoster(id) => write!(
                 f,
-                "{} cannot vote yet: it has not adopted the current roster; retry in a few seconds", name_of(*id)
+                "{} cannot vote yet: it has not adopted the current roster; retry in a few seconds",
+                name_of(*id)
             ),
             Self::LastVoter => {
                 write!(f, "the only voter cannot give up its vote; add another voter first")

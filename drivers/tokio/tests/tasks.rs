@@ -263,6 +263,10 @@ async fn a_blocked_runtime_gives_up_its_shards_only_on_request() {
         assert_eq!(owned, Some(usize::from(!gives_up)));
 
         assert!(tasks.serving(TIMEOUT).await, "the set serves again once the runtime runs");
+        while bruit.metrics().get("runtime_blocked_seconds") != Some(0) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        assert!(bruit.metrics().get("runtime_stall_seconds") >= Some(2), "a later scrape shows the block");
     }
 }
 

@@ -85,6 +85,7 @@ fn a_log_subscriber_can_call_the_handle_without_deadlock() {
     // A process has only one global subscriber, so the other cases run in this test.
     a_missing_roster_is_explained(&recorder, &one);
     a_lock_that_ends_with_a_leave_causes_no_warning(&recorder);
+    only_a_member_without_a_disk_warns_of_lost_keys(&recorder);
 }
 
 fn a_missing_roster_is_explained(recorder: &Recorder, member: &Bruit) {
@@ -105,4 +106,18 @@ fn a_lock_that_ends_with_a_leave_causes_no_warning(recorder: &Recorder) {
 
     solo.leave(Duration::from_secs(5)).expect("the leave is accepted");
     recorder.wait(Level::INFO, "bruit::election", &["the lock report ends, because this member is leaving"]);
+}
+
+fn only_a_member_without_a_disk_warns_of_lost_keys(recorder: &Recorder) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let builder = |name| Builder::new(name, Config::local("keys")).bind("127.0.0.1:0");
+    for builder in [builder("saver").state_dir(dir.path()), builder("diskless")] {
+        let member = builder.connect().expect("the node starts");
+        member.kv().put("key", "value").expect("the write is accepted");
+        member.leave(Duration::from_secs(5)).expect("the leave is accepted");
+    }
+
+    recorder.wait(Level::WARN, "bruit::store", &["kv-left", "diskless"]);
+    let events = recorder.events.lock().expect("not poisoned");
+    assert_eq!(events.iter().filter(|(.., fields)| fields.contains("kv-left")).count(), 1);
 }

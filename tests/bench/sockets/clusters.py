@@ -140,6 +140,13 @@ class Bruit(Cluster):
         return output.split()[:1] == [str(member).encode()]
 
 
+class FastBruit(Bruit):
+    """Persistent voters with the preset `fast`."""
+
+    def member_command(self, member: Member) -> list[str]:
+        return [*super().member_command(member), "--preset", "fast"]
+
+
 class Etcd(Cluster):
     peers = dict(zip([*MEMBERS, "alone"], free_addrs(4), strict=True))
     clients = dict(zip([*MEMBERS, "alone"], free_addrs(4), strict=True))

@@ -60,6 +60,7 @@ pub(crate) struct Options {
 pub(crate) enum Preset {
     Local,
     Lan,
+    Fast,
 }
 
 impl Preset {
@@ -67,6 +68,7 @@ impl Preset {
         match self {
             Self::Local => "local",
             Self::Lan => "lan",
+            Self::Fast => "fast",
         }
     }
 
@@ -75,6 +77,15 @@ impl Preset {
         match self {
             Self::Local => Duration::from_secs(2),
             Self::Lan => Duration::from_secs(5),
+            Self::Fast => Duration::from_millis(1_250),
+        }
+    }
+
+    /// Returns the documented minimum of a lock's TTL.
+    pub(crate) fn ttl_min(self) -> Duration {
+        match self {
+            Self::Local => Duration::from_millis(400),
+            Self::Lan | Self::Fast => Duration::from_millis(1_200),
         }
     }
 }

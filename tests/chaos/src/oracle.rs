@@ -55,10 +55,12 @@ pub(crate) struct Limits {
 
 impl Limits {
     pub(crate) fn new(lease: Duration) -> Self {
+        // The shorter lease of `fast` speeds up neither the failure detector nor the healing of a partition.
+        let unit = lease.max(Duration::from_secs(2));
         Self {
             lease,
-            progress: lease * 15 + Duration::from_secs(10),
-            settle: lease * 10,
+            progress: unit * 15 + Duration::from_secs(10),
+            settle: unit * 10,
             persist: Duration::from_secs(10),
             resume: lease + Duration::from_secs(3),
         }

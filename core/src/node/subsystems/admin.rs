@@ -181,7 +181,8 @@ impl Subsystems {
 
     fn retry_or_refuse(&self, job: &mut Job, rejected: Rejected, cx: &Ctx<'_>) -> Progress {
         // The registers delay an added voter until an operator has recovered them. A removal does not depend on that.
-        let needs_recovery = matches!(job.op, AdminOp::AddVoter(_)) && Explainer::new(self, cx).lost_former_voters().is_some();
+        let needs_recovery =
+            matches!(job.op, AdminOp::AddVoter(_)) && Explainer::new(self, cx).lost_former_voters().is_some();
         let may_wait = self.membership.peers().is_running() && !needs_recovery;
 
         let expires_at = self.upper.get().requests.expires_at(job.id).filter(|_| may_wait);

@@ -175,9 +175,12 @@ impl<'a> Explainer<'a> {
 
     /// Names the members for which the registers wait, if none of them votes or runs, as after a forced roster.
     pub(super) fn lost_former_voters(self) -> Option<String> {
-        let RegisterState::WaitingFor(missing) = self.subsystems.register_view().state()? else { return None };
+        let RegisterState::WaitingFor(missing) = self.subsystems.register_view().state()? else {
+            return None;
+        };
         let is_lost = |id: &NodeId| {
-            !self.subsystems.quorum_view().votes(*id) && self.subsystems.membership.peers().live_addr(*id).is_none()
+            !self.subsystems.quorum_view().votes(*id)
+                && self.subsystems.membership.peers().live_addr(*id).is_none()
         };
         (!missing.is_empty() && missing.iter().all(is_lost)).then(|| self.names_of(&missing))
     }

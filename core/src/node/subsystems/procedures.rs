@@ -24,7 +24,11 @@ use crate::requests::Destination;
 const MAJORITY_WAIT_LEASES: u32 = 2;
 
 impl Subsystems {
-    pub(super) fn start_procedure(&mut self, request: AdminRequest, cx: &Ctx<'_>) -> Result<Answer, Rejected> {
+    pub(super) fn start_procedure(
+        &mut self,
+        request: AdminRequest,
+        cx: &Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
         let upper = self.upper.get_mut();
         let len = upper.admin.procedures.len() + 1;
         if len > PROCEDURES_MAX {
@@ -80,7 +84,8 @@ impl Subsystems {
         if procedure.id.boot != peers.boot() {
             return Some(AdminError::Unknown);
         }
-        let stays = matches!(peers.phase(), Phase::Waiting | Phase::Running) && self.upper.get().leave.is_none();
+        let stays =
+            matches!(peers.phase(), Phase::Waiting | Phase::Running) && self.upper.get().leave.is_none();
         (!stays).then(|| wait.error.clone())
     }
 
@@ -122,7 +127,9 @@ impl Subsystems {
     fn step_after(&self, procedure: &mut Procedure, result: AdminResult, cx: &Ctx<'_>) -> Step {
         match (&mut procedure.goal, result) {
             (Goal::StopCheck(check), result) => self.on_stop_result(check, result, cx),
-            (Goal::Recovery(recovery), result) => self.on_recovery_result(recovery, result, procedure.started_at, cx),
+            (Goal::Recovery(recovery), result) => {
+                self.on_recovery_result(recovery, result, procedure.started_at, cx)
+            }
             (Goal::Single, Ok(response)) => Step::End(Ok(response)),
             (Goal::Single, Err(error)) => {
                 // A refused operation has had no effect, so it may be sent again.
@@ -149,8 +156,12 @@ impl Subsystems {
         match rejected {
             Rejected::NotStarted | Rejected::NotJoined => Some("this member has not joined yet".into()),
             Rejected::NoRoster if !expects_roster => None,
-            Rejected::NoRoster | Rejected::RosterOutdated => Some("the current roster has not arrived yet".into()),
-            Rejected::OtherRoster(id) => Some(format!("{} has not adopted the roster yet", explainer.name_of(*id))),
+            Rejected::NoRoster | Rejected::RosterOutdated => {
+                Some("the current roster has not arrived yet".into())
+            }
+            Rejected::OtherRoster(id) => {
+                Some(format!("{} has not adopted the roster yet", explainer.name_of(*id)))
+            }
             Rejected::UnknownMember(id) if procedure.request.op == AdminOp::AddVoter(*id) => {
                 Some(format!("{} has not joined yet", explainer.name_of(*id)))
             }

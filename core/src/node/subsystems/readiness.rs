@@ -132,18 +132,21 @@ impl Subsystems {
         let others = || self.expected_senders(last_event);
         let last_received = others().filter_map(|id| members.last_heard(id)).max();
         let silence = last_received.map(|at| now.since(at));
-        if others().next().is_some()
-            && silence.is_none_or(|silence| silence > isolation_timeout(config))
-        {
+        if others().next().is_some() && silence.is_none_or(|silence| silence > isolation_timeout(config)) {
             return Readiness::Isolated { silence };
         }
 
         let count_peers = |is_alive| {
-            members.undeparted_members().filter(|member| member.state.is_live())
-                .filter(|member| member.id != members.id() && (member.state == MemberState::Alive) == is_alive)
+            members
+                .undeparted_members()
+                .filter(|member| member.state.is_live())
+                .filter(|member| {
+                    member.id != members.id() && (member.state == MemberState::Alive) == is_alive
+                })
                 .count()
         };
-        if self.membership.health() >= config.membership.health_max && count_peers(false) > count_peers(true) {
+        if self.membership.health() >= config.membership.health_max && count_peers(false) > count_peers(true)
+        {
             return Readiness::Unanswered;
         }
 
@@ -151,7 +154,9 @@ impl Subsystems {
             return Readiness::MetNobody;
         }
         match self.upper.get().kv.keys(&self.membership, last_event) {
-            keys if keys.is_complete() || !self.layers.has_data() => self.voter_readiness(config, last_event, now),
+            keys if keys.is_complete() || !self.layers.has_data() => {
+                self.voter_readiness(config, last_event, now)
+            }
             keys if keys.awaits_first_contact() => Readiness::MetNobody,
             _ => Readiness::LacksKeys,
         }

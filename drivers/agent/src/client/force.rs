@@ -51,7 +51,9 @@ fn running_voters_not_in(stream: &UnixStream, next: &Roster) -> Result<Vec<Strin
 
 /// Asks the user, if there is a terminal. Standard input may have held the roster.
 pub(super) fn confirm() -> Result<(), Failure> {
-    let Some(terminal) = File::open("/dev/tty").ok().filter(|_| io::stderr().is_terminal()) else { return Ok(()) };
+    let Some(terminal) = File::open("/dev/tty").ok().filter(|_| io::stderr().is_terminal()) else {
+        return Ok(());
+    };
 
     warn("force the roster anyway? [y/N]");
     let mut answer = String::new();

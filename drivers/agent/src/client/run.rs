@@ -24,7 +24,9 @@ use crate::protocol::keyring::KeyView;
 use crate::protocol::member::MemberView;
 use crate::protocol::prometheus::{self, Labels};
 use crate::protocol::unknown_senders::unknown_senders_text;
-use crate::protocol::{DEFAULT_LEAVE_TIMEOUT, RECOVERY_TIMEOUT, ROSTER_COMMIT_TIMEOUT, Reply, Request, VOTE_REMOVAL_TIMEOUT};
+use crate::protocol::{
+    DEFAULT_LEAVE_TIMEOUT, RECOVERY_TIMEOUT, ROSTER_COMMIT_TIMEOUT, Reply, Request, VOTE_REMOVAL_TIMEOUT,
+};
 
 /// How long a leave may first wait for the deadlines of lock clients: four leases of the slowest preset.
 const JOBS_TIMEOUT: Duration = Duration::from_secs(60);

@@ -90,7 +90,10 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Locks(locks) => locks_text(locks),
         Reply::Shards(sets) => shards_text(sets),
         Reply::ShardOwner(owner) => owner_text(owner),
-        Reply::LockWaits { text } | Reply::LockBusy { text } | Reply::LockLost { text } | Reply::Note { text } => {
+        Reply::LockWaits { text }
+        | Reply::LockBusy { text }
+        | Reply::LockLost { text }
+        | Reply::Note { text } => {
             format!("{text}\n")
         }
         Reply::Locked(held) => format!("{}\n", held.token),

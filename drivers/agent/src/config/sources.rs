@@ -163,7 +163,8 @@ fn fallback_value(
 /// Returns a warning if a variable reverses a switch of the file. The file's author may not know of the variable,
 /// which the systemd unit sets, for example.
 fn overridden_switch(option: &AgentOption, values: &[String], file: &ConfigFile) -> Option<String> {
-    let in_file = file.options.get(option.name()).filter(|in_file| option.is_switch() && in_file.values != values)?;
+    let in_file =
+        file.options.get(option.name()).filter(|in_file| option.is_switch() && in_file.values != values)?;
     Some(format!(
         "{}: line {} has no effect, because {}={} overrides it; change or unset the variable",
         file.path.display(),

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bruit_udp::core::quorum::{Listed, NodeStatus, RosterChange, RosterVersion, Seat};
 use bruit_driver::health::registers::describe;
 use bruit_udp::core::admin::{AdminOp, AdminResponse};
+use bruit_udp::core::quorum::{Listed, NodeStatus, RosterChange, RosterVersion, Seat};
 use bruit_udp::{AdminError, Node, NodeId, Recovery, RegisterReport, RegisterState, Rejected};
 
 use crate::member::control::Caller;
@@ -45,9 +45,13 @@ impl RequestHandler {
 
         // Registers that need an operator may allow the change, but it does not repair them.
         if self.bruit.read(|node| node.registers().is_in_use())
-            && let state @ (RegisterState::NeedsRecovery(_) | RegisterState::WaitingFor(_)) = self.bruit.registers().state()
+            && let state @ (RegisterState::NeedsRecovery(_) | RegisterState::WaitingFor(_)) =
+                self.bruit.registers().state()
         {
-            caller.note(format!("warning: registers unavailable: {}", self.bruit.read(|node| describe(node, &state))));
+            caller.note(format!(
+                "warning: registers unavailable: {}",
+                self.bruit.read(|node| describe(node, &state))
+            ));
         }
 
         let id = operation.await_member(member)?;
@@ -60,7 +64,12 @@ impl RequestHandler {
         self.adopted(operation.run(AdminOp::RemoveVoter(id), None), None)
     }
 
-    pub(super) fn can_stop(&self, voter: Option<&str>, within: Duration, caller: &Caller<'_>) -> Result<Reply, Refusal> {
+    pub(super) fn can_stop(
+        &self,
+        voter: Option<&str>,
+        within: Duration,
+        caller: &Caller<'_>,
+    ) -> Result<Reply, Refusal> {
         let mut operation = Operation::start(&self.bruit, caller, within);
         let voter = voter.map(|voter| operation.find_voter(voter, true)).transpose()?;
 
@@ -72,9 +81,14 @@ impl RequestHandler {
         }
     }
 
-    pub(super) fn recover_majority(&self, survivors: &[String], caller: &Caller<'_>) -> Result<Reply, Refusal> {
+    pub(super) fn recover_majority(
+        &self,
+        survivors: &[String],
+        caller: &Caller<'_>,
+    ) -> Result<Reply, Refusal> {
         let mut operation = Operation::start(&self.bruit, caller, RECOVERY_TIMEOUT);
-        let ids: Result<Vec<_>, _> = survivors.iter().map(|survivor| operation.await_member(survivor)).collect();
+        let ids: Result<Vec<_>, _> =
+            survivors.iter().map(|survivor| operation.await_member(survivor)).collect();
         recovered(operation.run(AdminOp::RecoverMajority(ids?), None))
     }
 
@@ -143,11 +157,17 @@ impl RequestHandler {
         })
     }
 
-    pub(super) fn register_recover(&self, source: RecoverySource, caller: &Caller<'_>) -> Result<Reply, Refusal> {
+    pub(super) fn register_recover(
+        &self,
+        source: RecoverySource,
+        caller: &Caller<'_>,
+    ) -> Result<Reply, Refusal> {
         let mut operation = Operation::start(&self.bruit, caller, RECOVERY_TIMEOUT);
         let source = match source {
             RecoverySource::Latest => Recovery::Latest,
-            RecoverySource::Member(member) => Recovery::From(self.find(&member).or_else(|_| operation.await_member(&member))?),
+            RecoverySource::Member(member) => {
+                Recovery::From(self.find(&member).or_else(|_| operation.await_member(&member))?)
+            }
             RecoverySource::Empty => Recovery::Empty,
         };
 
@@ -161,7 +181,9 @@ fn recovered(result: Result<AdminResponse, AdminError>) -> Result<Reply, Refusal
             let choices = "`bruit register recover` with --from MEMBER, or --empty";
             format!("{error} ({choices}); `bruit archived` exports damaged copies").into()
         }
-        Some(Rejected::NoRoster | Rejected::NoLeases) => Refusal::new(Code::NoVoters, errors::NO_REGISTER_VOTERS),
+        Some(Rejected::NoRoster | Rejected::NoLeases) => {
+            Refusal::new(Code::NoVoters, errors::NO_REGISTER_VOTERS)
+        }
         Some(_) | None => refusal(&error),
     })?;
 

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{io, thread};
 
-use bruit_driver::log::REMOVED;
 use bruit_driver::health::wait_remedy;
+use bruit_driver::log::REMOVED;
 use bruit_driver::log::is_covered_by_state_dir;
 use bruit_driver::options::{DEFAULT_PORT, full_bind_address, is_unknown_variable};
 use bruit_driver::{JournalError, KeyFileError, Keys, StateError};
@@ -405,7 +405,9 @@ fn log_notices(
         let member = |id| bruit.read(|node| member_details(node, id));
         let context = LogContext { identity, id: bruit.id(), preset, config, keys, member };
         for notice in notices {
-            if recent.take_top_ping(&notice) || has_state_dir && is_covered_by_state_dir(&notice, &context.config) {
+            if recent.take_top_ping(&notice)
+                || has_state_dir && is_covered_by_state_dir(&notice, &context.config)
+            {
                 continue;
             }
 

@@ -162,7 +162,8 @@ fn advice(notice: &Notice<'_>, context: &LogContext<impl Fn(NodeId) -> MemberDet
         Notice::AdmissionAsked { .. } => "; the agent admits it automatically".to_owned(),
         Notice::KvReturned { .. } => " (`bruit kv delete KEY`)".to_owned(),
         Notice::RosterSleeps { .. } => {
-            "; start the missing voters, and only if they are permanently lost, run `bruit recover`".to_owned()
+            "; start the missing voters, and only if they are permanently lost, run `bruit recover`"
+                .to_owned()
         }
         Notice::LeftAside { .. } => "; `bruit archived --state DIR` lists the archived state".to_owned(),
         Notice::RegisterState(RegisterState::NeedsRecovery(_)) => {

@@ -52,7 +52,9 @@ impl RecentActivity {
         let time_ms = millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
         let mut history = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(Notice::Unstored { slot, .. }) = notice.node() {
-            history.overdue_writes.insert(*slot, HealthWarning::new(WarningId::WriteFailed, line.text.clone()));
+            history
+                .overdue_writes
+                .insert(*slot, HealthWarning::new(WarningId::WriteFailed, line.text.clone()));
         }
 
         if history.events.len() >= EVENTS_MAX {

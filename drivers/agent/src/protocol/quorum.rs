@@ -91,9 +91,10 @@ impl StatusView {
             nodes,
             on_probation: probation::notes(node, now),
             advice: departed_voters_hint(node),
-            wait: node
-                .startup_wait(now)
-                .map(|wait| WaitView { left_ms: millis(wait.remaining), text: describe_wait(wait) + wait_remedy(node, wait) }),
+            wait: node.startup_wait(now).map(|wait| WaitView {
+                left_ms: millis(wait.remaining),
+                text: describe_wait(wait) + wait_remedy(node, wait),
+            }),
             warning_ids: Vec::new(),
             concerns: Vec::new(),
         }

@@ -157,7 +157,8 @@ impl RegisterStatusView {
 
         Self {
             state: state_name(state).to_owned(),
-            text: diagnosis.map_or_else(|| describe(node, state), |text| harmless(text) + &remedy(node, state)),
+            text: diagnosis
+                .map_or_else(|| describe(node, state), |text| harmless(text) + &remedy(node, state)),
             leader: leader(node).map(|id| node_label(node, id)),
             is_leader: leader(node) == Some(node.id()),
             keys: node.registers().keys(),

@@ -2,11 +2,13 @@
 #![cfg(unix)]
 #![expect(clippy::std_instead_of_core, reason = "a test is built on std")]
 
+mod admin;
 mod backup;
 mod broadcast;
 mod commands;
 mod config;
 mod election;
+mod fast;
 mod health;
 mod http;
 mod input;
@@ -38,3 +40,4 @@ mod support;
 mod three_voters;
 mod top;
 mod upgrade;
+mod warnings;

@@ -209,7 +209,7 @@ fn quorum_loss_message_lists_the_voters_that_have_left() {
     assert!(
         refused
             .contains("no leader: 1 of 3 voters are up, and 2 must be; b and c have left. Start one of them")
-            && refused.contains("--force"),
+            && refused.contains("permanently lost, run `bruit recover`"),
         "{refused}"
     );
     a.cli_ok(&[&set[..], &["--force"]].concat());

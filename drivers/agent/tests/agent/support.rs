@@ -161,7 +161,10 @@ impl Agent {
     pub(crate) fn start_with_args(dir: &Path, name: &str, join: &[&str], extra: &[&str]) -> Self {
         let control = dir.join(format!("{name}.sock"));
         let mut command = bruit();
-        command.args(["agent", "--preset", "local", "--bind", "127.0.0.1:0", "--json"]);
+        command.args(["agent", "--bind", "127.0.0.1:0", "--json"]);
+        if !extra.contains(&"--preset") {
+            command.args(["--preset", "local"]);
+        }
         if !extra.contains(&"--dev") {
             command.args(if extra.contains(&"--cluster") { &[][..] } else { &["--cluster", "test"] });
             command.arg("--state").arg(dir.join(name));

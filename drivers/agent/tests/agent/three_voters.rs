@@ -86,7 +86,7 @@ impl Hosts {
         let lines: Vec<&str> =
             blocks.flat_map(|block| block.lines().take_while(|line| *line != "```")).collect();
         assert!(!lines.is_empty(), "{heading} has commands");
-        for line in lines {
+        for line in lines.into_iter().flat_map(|line| line.split(" && ")) {
             self.execute(line);
         }
     }
@@ -98,14 +98,13 @@ impl Hosts {
             Some(("restart", name)) => {
                 self.stop(name);
                 self.start(name);
-                self.check();
             }
             Some(_) => panic!("unknown action: {line}"),
             None => self.shell(line),
         }
     }
 
-    /// Repeats a command until it succeeds, on each host that its comment names.
+    /// Runs a command once on each host that its comment names. It must succeed.
     fn shell(&self, line: &str) {
         let hosts = line.split_once("# on ").map_or("a", |(_, hosts)| hosts);
         let binaries = Path::new(env!("CARGO_BIN_EXE_bruit")).parent().expect("a directory");
@@ -113,28 +112,21 @@ impl Hosts {
         for host in hosts.split([' ', ',']).filter(|word| VOTERS.contains(word)) {
             let script =
                 format!("PATH='{}':$PATH; {}", binaries.display(), line.replace("/var/lib/orders", host));
-            wait_until(line, || {
-                let mut shell = command("sh");
-                shell
-                    .args(["-c", &script])
-                    .current_dir(&self.dir)
-                    .env("BRUIT_CONTROL", &self.admin().control);
-                let output = shell.output().expect("sh runs");
-                println!("$ {line}\n{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+            let mut shell = command("sh");
+            shell.args(["-c", &script]).current_dir(&self.dir).env("BRUIT_CONTROL", &self.admin().control);
+            let output = shell.output().expect("sh runs");
 
-                output.status.success().then_some(()).or_else(|| {
-                    std::thread::sleep(LEASE / 4);
-                    None
-                })
-            });
+            println!("$ {line}\n{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+            assert!(output.status.success(), "{line}");
         }
     }
 
     fn check(&mut self) {
         self.follow("Check");
-        let is_whole =
-            |voter: &Bruit| voter.readiness().is_ready() && voter.read(|node| node.quorum().votes(node.id()));
-        wait_until("all voters are ready", || self.running.values().all(is_whole).then_some(()));
+        for (name, voter) in &self.running {
+            assert!(voter.read(|node| node.quorum().votes(node.id())), "{name} votes");
+            assert!(!voter.read(|node| node.registers().awaits_admission()), "{name} has the data");
+        }
         assert_eq!(self.running.len(), 3);
     }
 
@@ -156,8 +148,8 @@ impl Hosts {
 fn started() -> Hosts {
     let mut hosts = Hosts::new();
     hosts.follow("Start");
-    hosts.put("first");
     hosts.check();
+    hosts.put("first");
     hosts
 }
 
@@ -165,6 +157,7 @@ fn started() -> Hosts {
 fn upgrade_and_replacement_keep_the_data() {
     let mut hosts = started();
     hosts.follow("Upgrade");
+    hosts.check();
     hosts.follow("Replace a voter");
     hosts.assert_value("first");
 }
@@ -186,9 +179,16 @@ fn restore_returns_to_the_backup() {
 #[test]
 fn survivor_recovers_from_two_lost_disks_while_it_runs() {
     let mut hosts = started();
+    hosts.check();
     hosts.destroy("b");
     hosts.destroy("c");
 
     hosts.follow("Recover from a lost majority");
     hosts.assert_value("first");
+}
+
+#[test]
+fn page_stays_short() {
+    let page = std::fs::read_to_string(format!("{DOCS}/three-voters.md")).expect("the page exists");
+    assert!(page.split_whitespace().count() <= 900);
 }

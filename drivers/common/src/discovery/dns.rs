@@ -128,7 +128,14 @@ impl DnsCache {
                 } else {
                     (connectivity.backoff(entry.isolated_lookups + 1), entry.isolated_lookups + 1)
                 };
-                *entry = Entry { addrs, due: now + delay, failures: 0, error: None, answered: true, isolated_lookups };
+                *entry = Entry {
+                    addrs,
+                    due: now + delay,
+                    failures: 0,
+                    error: None,
+                    answered: true,
+                    isolated_lookups,
+                };
                 None
             }
             Err(error) => {

@@ -246,7 +246,8 @@ impl<A: Fn() -> Connectivity, F: FnMut(Feed)> Worker<A, F> {
         addrs.sort_unstable();
         addrs.dedup();
         let unresolved = self.names.errors().map(|(name, error)| Trouble::Unresolved { name, error });
-        let errors: Vec<_> = self.file.iter().flat_map(|file| file.errors.clone()).chain(unresolved).collect();
+        let errors: Vec<_> =
+            self.file.iter().flat_map(|file| file.errors.clone()).chain(unresolved).collect();
 
         let mut state = self.shared.lock();
         state.shown = shown;

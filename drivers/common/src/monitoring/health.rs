@@ -20,9 +20,9 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use capacity::refused_join;
 pub(crate) use changes::WarningChanges;
+pub use id::WarningId;
 pub(crate) use recent::RecentWarnings;
 pub use recent::warning_id;
-pub use id::WarningId;
 
 use crate::base::text::{harmless, node_label, span};
 use crate::options::voter_list_flaw;
@@ -223,7 +223,8 @@ pub(crate) fn lasting_unreadiness(readiness: Readiness) -> Option<HealthWarning>
 fn unseen_voters(node: &Node, now: Time) -> Option<HealthWarning> {
     // A member that has just started, or is leaving, knows too little about the others.
     let quorum = node.quorum();
-    let has_settled = node.phase() == Phase::Running && now.since(quorum.since()) >= node.config().quorum.timeout;
+    let has_settled =
+        node.phase() == Phase::Running && now.since(quorum.since()) >= node.config().quorum.timeout;
     let roster = quorum.roster().filter(|_| has_settled && node.is_joined() && !quorum.sleeps())?;
 
     let unseen = quorum.nodes().filter(|listed| {
@@ -260,7 +261,10 @@ pub fn voters(node: &Node, names: &[String]) -> Option<HealthWarning> {
         && let Some(flaw) = voter_list_flaw(names)
     {
         let list = harmless(&names.join(", "));
-        return Some(HealthWarning::new(WarningId::NoVotersYet, format!("{NO_VOTERS_YET}: {flaw}; the list is {list}")));
+        return Some(HealthWarning::new(
+            WarningId::NoVotersYet,
+            format!("{NO_VOTERS_YET}: {flaw}; the list is {list}"),
+        ));
     }
 
     let (id, text) = match quorum.first_roster(names) {
@@ -272,7 +276,8 @@ pub fn voters(node: &Node, names: &[String]) -> Option<HealthWarning> {
                 format!("; if this member, {}, should be a voter, check --name", harmless(&local_name))
             };
             let missing = harmless(&missing.join(", "));
-            let text = format!("{NO_VOTERS_YET}: a majority of --voters must be running; missing: {missing}{hint}");
+            let text =
+                format!("{NO_VOTERS_YET}: a majority of --voters must be running; missing: {missing}{hint}");
             (WarningId::NoVotersYet, text)
         }
         FirstRoster::Exists if quorum.roster().is_none() => {
@@ -375,9 +380,7 @@ pub fn describe_wait(wait: StartupWait) -> String {
 
     match wait.reason {
         WaitReason::Abstention => {
-            format!(
-                "this voter abstains for {time}, because it may have granted a lease before its start"
-            )
+            format!("this voter abstains for {time}, because it may have granted a lease before its start")
         }
         WaitReason::UnknownLocks => format!(
             "no new locks or shards for up to {time}, because the voters do not know which are still held"

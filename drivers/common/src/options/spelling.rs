@@ -112,7 +112,8 @@ impl Spelling {
             }
             Kind::Path => {
                 let advice = " after you have stopped this member and moved the files to the intended path";
-                let consequence = if was_accepted { ", and is used as it is" } else { ", but is used because it exists" };
+                let consequence =
+                    if was_accepted { ", and is used as it is" } else { ", but is used because it exists" };
                 message("the path", consequence, advice)
             }
             Kind::Voters => {

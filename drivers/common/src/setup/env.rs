@@ -128,7 +128,8 @@ impl EnvSetup {
         setup.env.lease_term =
             variables.parse("BRUIT_LEASE_TERM", options::lease_term)?.map(Option::unwrap_or_default);
         setup.has_persistent_voters = variables.switch("BRUIT_PERSISTENT_VOTERS")?;
-        setup.env.register_timeout = variables.trimmed("BRUIT_PRESET")?.and_then(|name| options::preset_register_timeout(&name));
+        setup.env.register_timeout =
+            variables.trimmed("BRUIT_PRESET")?.and_then(|name| options::preset_register_timeout(&name));
         setup.env.spelling = spelling;
 
         let voters = variables.parse("BRUIT_VOTERS", options::voters)?.filter(|names| !names.is_empty());

@@ -102,7 +102,9 @@ impl Builder {
     /// Makes every member request the same roster change, a report and a stop check (rule J8).
     fn administer(&mut self, change: RosterChange, at: Duration) {
         for node in (0..self.plan.nodes).map(Index) {
-            for op in [AdminOp::ChangeRoster(change.clone()), AdminOp::RegisterStatus, AdminOp::CheckStop(None)] {
+            for op in
+                [AdminOp::ChangeRoster(change.clone()), AdminOp::RegisterStatus, AdminOp::CheckStop(None)]
+            {
                 let command = Command::Administer(AdminRequest::new(op).within(self.lease() * 3));
                 self.act(at, Op::Command { node, command });
             }

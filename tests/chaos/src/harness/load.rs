@@ -241,7 +241,7 @@ impl Worker {
         // durations. These TTLs make that number one, two and three.
         let tenths = [7, 14, 21][self.random.pick(0..3)];
         let ttl = self.random.one_in(2).then_some(self.context.limits.lease * tenths / 10);
-        self.run_job(name, hold, ttl)
+        self.run_job(name, hold, ttl.map(|ttl| ttl.max(self.context.preset.ttl_min())))
     }
 
     /// Holds a lock for long enough that it must be renewed.

@@ -225,6 +225,7 @@ impl Runner {
             Fault::WipeMajority => self.wipe_and_recover(&voters[..=VOTERS / 2], duration)?,
             Fault::RollingRestart => {
                 for agent in order {
+                    self.wait_for_stop_check(*agent)?;
                     self.agents[agent.0].stop(Duration::ZERO);
                     self.agents[agent.0].switch_binary();
                     self.wait_until_healthy()?;

@@ -38,6 +38,7 @@ pub(super) fn run(options: &WorkerOptions) -> Result<(), Box<dyn std::error::Err
     let config = match options.preset {
         Preset::Local => Config::local("chaos"),
         Preset::Lan => Config::lan("chaos"),
+        Preset::Fast => Config::fast("chaos"),
     };
     let ttl = config.election.lock_ttl();
 

@@ -174,7 +174,8 @@ fn addition_waits_for_the_join_unless_it_is_cancelled() {
 #[test]
 fn waiting_command_ends_when_its_member_leaves() {
     let mut cluster = Cluster::new();
-    let id = cluster.start_admin_request(AdminRequest::new(AdminOp::AddVoter(NodeId(5))).within(Duration::MAX));
+    let id =
+        cluster.start_admin_request(AdminRequest::new(AdminOp::AddVoter(NodeId(5))).within(Duration::MAX));
     cluster.lan.run(1_000);
 
     cluster.lan.command(4, Command::Leave { within: Duration::from_secs(1) });

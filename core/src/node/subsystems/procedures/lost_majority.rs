@@ -21,12 +21,19 @@ const DETECTION_INTERVALS: u32 = 60;
 
 /// The sender's side.
 impl Subsystems {
-    pub(super) fn resume_recovery(&self, recovery: &MajorityRecovery, started_at: Time, cx: &Ctx<'_>) -> Step {
+    pub(super) fn resume_recovery(
+        &self,
+        recovery: &MajorityRecovery,
+        started_at: Time,
+        cx: &Ctx<'_>,
+    ) -> Step {
         let MajorityRecovery { survivors, forced } = recovery;
         let Some(forced) = forced else { return self.request_force(survivors, started_at, cx) };
 
         let quorum = self.quorum_view();
-        if quorum.version() != *forced && !self.dropped_voters(survivors).is_empty() || quorum.roster().is_none() {
+        if quorum.version() != *forced && !self.dropped_voters(survivors).is_empty()
+            || quorum.roster().is_none()
+        {
             Step::wait("the forced roster has not arrived yet".into())
         } else if quorum.roster().is_some_and(|roster| !roster.leased) {
             Step::End(Ok(AdminResponse::Recovered { keys: 0 }))
@@ -56,7 +63,8 @@ impl Subsystems {
     fn on_live_voter(&self, voter: NodeId, started_at: Time, cx: &Ctx<'_>) -> Step {
         let members = &self.membership.members;
         let interval = cx.config.membership.probe_interval;
-        let runs = voter == members.id() || members.last_heard(voter).is_some_and(|at| at > started_at + interval);
+        let runs =
+            voter == members.id() || members.last_heard(voter).is_some_and(|at| at > started_at + interval);
 
         let error = self.refusal(Rejected::VoterAlive(voter), cx);
         if runs || cx.now > started_at + interval * DETECTION_INTERVALS {
@@ -107,7 +115,10 @@ impl Subsystems {
         cx: &Ctx<'_>,
     ) -> Result<Option<Roster>, AdminError> {
         let name_of = |id| Explainer::new(self, cx).name_of(id);
-        let refuse = |cause: String| AdminError::Refused { reason: None, message: format!("recovery refused: {cause}") };
+        let refuse = |cause: String| AdminError::Refused {
+            reason: None,
+            message: format!("recovery refused: {cause}"),
+        };
         let local = &self.upper.get().quorum.rosters.local;
 
         // A starting node has not heard from its seeds yet, so every voter looks lost.
@@ -119,7 +130,9 @@ impl Subsystems {
         }
         let Some(roster) = local.roster.as_ref().filter(|_| local.is_confirmed) else {
             let name = name_of(local.me);
-            return Err(refuse(format!("{name} has no stored roster; name the voters that have kept their disks")));
+            return Err(refuse(format!(
+                "{name} has no stored roster; name the voters that have kept their disks"
+            )));
         };
         if let Some(id) = survivors.iter().find(|id| !roster.is_voter(**id)) {
             return Err(refuse(format!("{} is not a voter; `bruit status` lists the voters", name_of(*id))));
@@ -130,7 +143,9 @@ impl Subsystems {
             return Ok(self.known_leader(cx).is_none().then(|| roster.clone()));
         }
         if 2 * dropped.len() < roster.voters().count() {
-            return Err(refuse("the survivors are a majority, and need no force; start or replace the others".into()));
+            return Err(refuse(
+                "the survivors are a majority, and need no force; start or replace the others".into(),
+            ));
         }
         Ok(Some(dropped.into_iter().fold(roster.clone(), |roster, id| roster.without_vote(id))))
     }

@@ -23,14 +23,17 @@ impl Subsystems {
         };
 
         // Only the leader knows the state of the registers, so it is asked even about its own stop.
-        let may_lead = |id: &NodeId| self.known_leader(cx).map_or(self.can_reach(*id), |leader| leader == *id);
+        let may_lead =
+            |id: &NodeId| self.known_leader(cx).map_or(self.can_reach(*id), |leader| leader == *id);
         check.pending.extend(check.stopped.filter(|id| self.quorum_view().votes(*id)).filter(may_lead));
         self.ask_next_voter(check, cx)
     }
 
     fn ask_next_voter(&self, check: &StopCheck, cx: &Ctx<'_>) -> Step {
         match check.pending.last() {
-            Some(&voter) if self.can_reach(voter) => Step::Send(AdminOp::CheckStop(check.stopped), Some(voter)),
+            Some(&voter) if self.can_reach(voter) => {
+                Step::Send(AdminOp::CheckStop(check.stopped), Some(voter))
+            }
             Some(&voter) => Step::wait(format!("{} is not up", Explainer::new(self, cx).name_of(voter))),
             None => Step::End(Ok(AdminResponse::SafeToStop { warnings: check.warnings.clone() })),
         }
@@ -55,7 +58,9 @@ impl Subsystems {
                 ));
             }
             // Release 0.1.5 does not know the operation, but must be upgraded with its help.
-            Err(AdminError::Refused { reason: None, .. }) => return Step::Send(AdminOp::RegisterStatus, Some(voter)),
+            Err(AdminError::Refused { reason: None, .. }) => {
+                return Step::Send(AdminOp::RegisterStatus, Some(voter));
+            }
             Err(AdminError::Unavailable(obstacle)) => return Step::wait(format!("{name}: {obstacle}")),
             Ok(_) | Err(_) => return Step::wait(format!("{name} has not responded in time")),
         }
@@ -171,7 +176,9 @@ impl Subsystems {
                     Err(format!("the latest change of the registers is not stored on {name}"))
                 })
             }
-            (_, None) => Err("the registers have not followed the latest election or change of voters yet".into()),
+            (_, None) => {
+                Err("the registers have not followed the latest election or change of voters yet".into())
+            }
         }
     }
 }

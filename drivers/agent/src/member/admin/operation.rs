@@ -38,7 +38,9 @@ impl<'a> Operation<'a> {
 
         let name = quoted(member);
         let found = self.poll(&format!("{name} has not joined yet"), find);
-        found.ok_or_else(|| format!("{name} is not running, or cannot be reached; check its name, and start it").into())
+        found.ok_or_else(|| {
+            format!("{name} is not running, or cannot be reached; check its name, and start it").into()
+        })
     }
 
     /// Returns the id of a voter, which may be known only from the roster. `expects_roster` is whether the agent has
@@ -47,7 +49,8 @@ impl<'a> Operation<'a> {
         let search = |node: &Node| {
             let is_starting = expects_roster && node.quorum().roster().is_none();
             let seats = node.quorum().roster().into_iter().flat_map(|roster| &roster.nodes);
-            let id = seats.filter(|(_, seat)| seat.voter).find(|(_, seat)| seat.name == voter).map(|(id, _)| *id);
+            let id =
+                seats.filter(|(_, seat)| seat.voter).find(|(_, seat)| seat.name == voter).map(|(id, _)| *id);
             (!is_starting).then_some(id)
         };
 
@@ -60,7 +63,8 @@ impl<'a> Operation<'a> {
     fn poll<T>(&mut self, reason: &str, find: impl Fn(&Node) -> Option<T>) -> Option<T> {
         loop {
             let found = self.bruit.read(&find);
-            let is_over = self.started.elapsed() >= self.within.min(ROSTER_COMMIT_TIMEOUT) || self.bruit.is_stopped();
+            let is_over =
+                self.started.elapsed() >= self.within.min(ROSTER_COMMIT_TIMEOUT) || self.bruit.is_stopped();
             if found.is_some() || is_over || self.report(Some(reason.to_owned())).is_break() {
                 return found;
             }

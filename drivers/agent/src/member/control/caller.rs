@@ -49,7 +49,13 @@ pub(crate) struct Caller<'a> {
 
 impl<'a> Caller<'a> {
     pub(super) fn new(Connection { stream, unread, format }: Connection, capacity: &'a Capacity) -> Self {
-        Self { stream, unread: RefCell::new(unread), format: Cell::new(format), takes_notes: Cell::new(false), capacity }
+        Self {
+            stream,
+            unread: RefCell::new(unread),
+            format: Cell::new(format),
+            takes_notes: Cell::new(false),
+            capacity,
+        }
     }
 
     pub(super) fn into_connection(self) -> Connection {

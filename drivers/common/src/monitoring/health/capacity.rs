@@ -48,7 +48,8 @@ pub(super) fn warning(node: &Node) -> Option<HealthWarning> {
         |Table { entries, used, max, remedy }| format!("{used} of at most {max} {entries}, so {remedy}");
     let texts: Vec<String> = nearly_full.map(describe).collect();
 
-    (!texts.is_empty()).then(|| HealthWarning::new(WarningId::NearLimit, format!("near a limit: {}", texts.join("; "))))
+    (!texts.is_empty())
+        .then(|| HealthWarning::new(WarningId::NearLimit, format!("near a limit: {}", texts.join("; "))))
 }
 
 /// Describes the refusal of this member's join.

@@ -15,7 +15,9 @@ const DURATION_MIN: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug)]
 enum State {
-    Pending { since: Time },
+    Pending {
+        since: Time,
+    },
     /// The log has this text.
     Logged(String),
 }
@@ -80,7 +82,8 @@ mod tests {
         let mut log = Vec::new();
 
         for (second, mark) in (0..).zip(pattern.chars()) {
-            let warning = (mark == 'x').then(|| HealthWarning::new(WarningId::Lag, format!("{second} s behind: wait")));
+            let warning =
+                (mark == 'x').then(|| HealthWarning::new(WarningId::Lag, format!("{second} s behind: wait")));
             let notices = changes.update(warning.as_slice(), &[], Time::from_secs(second));
             log.extend(notices.iter().map(Trouble::to_string));
         }

@@ -100,9 +100,18 @@ impl WarningId {
     /// Returns the category, on which alert rules depend.
     pub(super) const fn kind(self) -> &'static str {
         match self {
-            Self::ElectionBlocked | Self::RosterWithoutLeases | Self::LeasesDiffer | Self::DisklessVoter => "leader",
-            Self::NoVotersYet | Self::RosterAwaited | Self::VotersDiffer | Self::VotersRefused | Self::VoterNotSeen => "voters",
-            Self::RegistersUnavailable | Self::RegisterHistories | Self::RegistersNotDurable | Self::RegistersNearlyFull => "registers",
+            Self::ElectionBlocked | Self::RosterWithoutLeases | Self::LeasesDiffer | Self::DisklessVoter => {
+                "leader"
+            }
+            Self::NoVotersYet
+            | Self::RosterAwaited
+            | Self::VotersDiffer
+            | Self::VotersRefused
+            | Self::VoterNotSeen => "voters",
+            Self::RegistersUnavailable
+            | Self::RegisterHistories
+            | Self::RegistersNotDurable
+            | Self::RegistersNearlyFull => "registers",
             Self::ClockSkew => "clock",
             Self::ClockStep => "clock-step",
             Self::ReplicationStalled => "replication",

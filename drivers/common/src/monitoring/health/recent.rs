@@ -36,7 +36,9 @@ pub fn warning_id(notice: &DriverNotice) -> Option<WarningId> {
             Trouble::WallClockStep { .. } => WarningId::ClockStep,
             Trouble::Seed { .. } => WarningId::NoRandomness,
             Trouble::VotersRefused(_) => WarningId::VotersRefused,
-            Trouble::Unresolved { .. } | Trouble::PeersLine(_) | Trouble::PeersFile { .. } => WarningId::Discovery,
+            Trouble::Unresolved { .. } | Trouble::PeersLine(_) | Trouble::PeersFile { .. } => {
+                WarningId::Discovery
+            }
             Trouble::PeersLeftOut { .. } | Trouble::PeersRefused(_) => WarningId::PeersUnused,
             // A failed socket stops the member, which has its own warning.
             Trouble::Socket { .. }
@@ -70,14 +72,21 @@ impl RecentWarnings {
         let Some(id) = warning_id(notice) else { return };
         let text = match notice {
             DriverNotice::Trouble(trouble) => trouble.to_string(),
-            DriverNotice::Node(Notice::ClusterFull { addr, members_max }) => refused_join(*addr, *members_max),
-            DriverNotice::Node(_) | DriverNotice::Lagged { .. } => "a seed belongs to another cluster".to_owned(),
+            DriverNotice::Node(Notice::ClusterFull { addr, members_max }) => {
+                refused_join(*addr, *members_max)
+            }
+            DriverNotice::Node(_) | DriverNotice::Lagged { .. } => {
+                "a seed belongs to another cluster".to_owned()
+            }
         };
 
         // The driver always sees the end of these causes.
         let lasts = matches!(
             id,
-            WarningId::WriteFailed | WarningId::Journal | WarningId::KeyFileUnusable | WarningId::KeyFileNotUpdated
+            WarningId::WriteFailed
+                | WarningId::Journal
+                | WarningId::KeyFileUnusable
+                | WarningId::KeyFileNotUpdated
         );
         let expiry = if lasts { Time::MAX } else { now() + RETENTION };
         let earlier = self.0.get(&id).map_or(Time::ZERO, |(_, expiry)| *expiry);
@@ -92,7 +101,8 @@ impl RecentWarnings {
     #[cfg(feature = "udp")]
     pub(crate) fn set_discovery_errors(&mut self, errors: &[Trouble]) {
         let Some((first, others)) = errors.split_first() else { return self.end(WarningId::Discovery) };
-        let more = if others.is_empty() { String::new() } else { format!(" ({} more in the log)", others.len()) };
+        let more =
+            if others.is_empty() { String::new() } else { format!(" ({} more in the log)", others.len()) };
         self.0.insert(WarningId::Discovery, (format!("{first}{more}"), Time::MAX));
     }
 

@@ -36,7 +36,8 @@ pub fn render(stats: &Metrics, label_source: Labels) -> String {
     let member = format!("cluster=\"{}\",node=\"{}\"", escaped(&stats.cluster), escaped(&stats.name));
     let labels = if label_source == Labels::Own { member.as_str() } else { "" };
 
-    let mut text = String::from_iter([lease_term(stats, labels), latencies(stats, labels)].into_iter().flatten());
+    let mut text =
+        String::from_iter([lease_term(stats, labels), latencies(stats, labels)].into_iter().flatten());
     let mut push = |name: &str, kind: &str, help: &str, values: &[(String, u64)]| {
         let help = help.replace('\\', "\\\\").replace('\n', "\\n");
         let mut printed = write!(text, "# HELP bruit_{name} {help}\n# TYPE bruit_{name} {kind}\n");
@@ -87,7 +88,8 @@ fn lease_term(stats: &Metrics, labels: &str) -> Option<String> {
 fn latencies(stats: &Metrics, labels: &str) -> Option<String> {
     const NAME: &str = "bruit_shard_request_duration_seconds";
     let separator = if labels.is_empty() { "" } else { "," };
-    let bucket = |bound: &str, count: u64| format!("{NAME}_bucket{{{labels}{separator}le=\"{bound}\"}} {count}\n");
+    let bucket =
+        |bound: &str, count: u64| format!("{NAME}_bucket{{{labels}{separator}le=\"{bound}\"}} {count}\n");
 
     let help = "Latency of the requests to shards that got a response.";
     let mut text = format!("# HELP {NAME} {help}\n# TYPE {NAME} histogram\n");

@@ -25,6 +25,17 @@ impl Runner {
         })
     }
 
+    /// Requires that `bruit can-stop` passes on an agent of a healthy cluster. Another release may lack it.
+    pub(super) fn wait_for_stop_check(&mut self, agent: AgentId) -> io::Result<()> {
+        if !self.context.uses_registers() {
+            return Ok(());
+        }
+
+        let request = json!({"do": "can_stop", "within_ms": 2_000});
+        let passes = |runner: &Self| control::call(&runner.context, agent, &request, STATUS_TIMEOUT).is_ok();
+        self.require("the stop check did not pass", passes).map(drop)
+    }
+
     /// Wipes a majority of the voters, and recovers the registers from the others.
     pub(super) fn wipe_and_recover(&mut self, voters: &[AgentId], downtime: Duration) -> io::Result<()> {
         // A recovery may lose the writes that only the wiped voters had. Ensure that there are none, so that

@@ -1,0 +1,65 @@
+//! The administrative commands under an operator's likely mistakes.
+
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Output, Stdio};
+
+use crate::support::{Agent, KillOnDrop, bruit, start_trio};
+
+const OPTIONS: [&str; 3] = ["--voters", "a,b,c", "--persistent-voters"];
+
+fn voters(dir: &Path) -> [Agent; 3] {
+    let agents = start_trio(dir, &OPTIONS, "");
+    assert_eq!(agents[0].cli_ok(&["can-stop", "--wait", "1m"]), "safe to stop\n");
+    agents
+}
+
+#[track_caller]
+fn assert_outcome(output: &Output, code: i32, message: &str) {
+    let has_message = String::from_utf8_lossy(&output.stderr).contains(message);
+    assert!(output.status.code() == Some(code) && has_message, "{output:?}");
+}
+
+#[test]
+fn stop_check_fails_for_a_mistyped_name_and_beside_a_paused_voter() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [a, _b, c] = voters(dir.path());
+    assert_outcome(&a.cli(&["can-stop", "x"]), 1, "is not a voter");
+
+    c.signal("STOP");
+    assert_outcome(&a.cli(&["can-stop", "b", "--wait", "1s"]), 1, "not safe to stop");
+    a.cli_ok(&["can-stop", "c", "--wait", "1m"]);
+}
+
+#[test]
+fn recovery_refuses_to_drop_a_running_voter_and_a_force_warns() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [a, b, _c] = voters(dir.path());
+    b.cli_ok(&["leave"]);
+    a.wait_member("left", "b");
+    assert_outcome(&a.cli(&["recover", "a"]), 3, "--yes");
+    assert_outcome(&a.cli(&["recover", "a", "--yes"]), 1, "the voter c is alive");
+
+    let file = dir.path().join("roster");
+    std::fs::write(&file, "a\n").expect("written");
+    let forced = a.cli(&["roster", "set", file.to_str().expect("a UTF-8 path"), "--force"]);
+    assert_outcome(&forced, 0, "drops voters that are running: c.");
+}
+
+#[test]
+fn addition_says_that_it_waits_for_the_join() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [a, _b, _c] = voters(dir.path());
+    let mut add = bruit();
+    add.args(["roster", "add", "d", "--control"])
+        .arg(&a.control)
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped());
+    let mut add = KillOnDrop(add.spawn().expect("it starts"));
+
+    let mut notes = BufReader::new(add.0.stderr.take().expect("piped")).lines().map_while(Result::ok);
+    assert!(notes.next().is_some_and(|note| note.contains("has not joined yet")));
+
+    let _d = Agent::start_with(dir.path(), "d", &[&a.addr], &OPTIONS, "");
+    assert!(add.0.wait().expect("it exits").success(), "{:?}", notes.last());
+}
