@@ -60,7 +60,7 @@ fn variable_that_reverses_a_switch_of_the_file_is_reported() {
         let output =
             bruit().args(["config", "--check"]).arg(&file).env("BRUIT_PERSISTENT_VOTERS", value).output();
         let output = output.expect("it runs");
-        let warns = String::from_utf8_lossy(&output.stderr).contains("line 2 has no effect");
+        let warns = String::from_utf8_lossy(&output.stdout).contains("line 2 has no effect");
         assert!(output.status.success() && warns == (value == "true"), "{output:?}");
     }
 }
