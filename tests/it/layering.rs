@@ -32,7 +32,7 @@ const CORE_LAYERS: [(&str, &[&str]); 6] = [
 ];
 
 /// The modules of `drivers/common`, the lowest first.
-const DRIVER_LAYERS: [&str; 14] = [
+const DRIVER_LAYERS: [&str; 15] = [
     "base",
     "disk",
     "discovery",
