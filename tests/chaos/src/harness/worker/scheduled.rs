@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use bruit_udp::{Bruit, Run, Schedule};
+use bruit::{Bruit, Run, Schedule};
 
 /// The folder of the files. It exists only if the cluster supports registers.
 pub(super) const FOLDER: &str = "scheduled-runs";
