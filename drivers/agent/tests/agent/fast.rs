@@ -17,7 +17,8 @@ fn worker_with_another_preset_is_told() {
 
     await_warning(&worker, "leases-differ", true);
     let settings = voter.cli_ok(&["config"]);
-    assert!(settings.contains("registers.timeout = \"10s\""), "{settings}");
+    let (_, registers) = settings.split_once("[registers]").expect("the section exists");
+    assert!(registers.contains("\ntimeout = \"10s\""), "{registers}");
 }
 
 /// Runs for `BRUIT_SECONDS`, or for 20 s.

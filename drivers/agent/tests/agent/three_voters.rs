@@ -5,6 +5,7 @@ use std::net::UdpSocket;
 use std::path::Path;
 use std::time::Duration;
 
+use bruit_udp::core::ExtendedConfig;
 use bruit_udp::{Bruit, Config};
 use tempfile::TempDir;
 
@@ -12,7 +13,9 @@ use crate::support::{Agent, DOCS, command, wait_until};
 
 const VOTERS: [&str; 3] = ["a", "b", "c"];
 const LEASE: Duration = Duration::from_secs(1);
-const SETTINGS: &str = "[election]\nlease = '1s'\npatience = '125ms'\n";
+/// No command is repeated, so the registers keep the timeout of `lan` despite the short lease.
+const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
+const SETTINGS: &str = "[election]\nlease = '1s'\npatience = '125ms'\n[registers]\ntimeout = '10s'\n";
 
 /// Three hosts, each with a directory that stands for `/var/lib/orders`, and an agent for administration.
 struct Hosts {
@@ -56,9 +59,11 @@ impl Hosts {
         config.membership.probe_timeout = Duration::from_millis(80);
         config.election.lease = LEASE;
         config.election.patience = LEASE / 8;
+        let mut extended = ExtendedConfig::default();
+        extended.registers.timeout = Some(REGISTER_TIMEOUT);
 
         let builder = Bruit::builder(name, config).voters(VOTERS).persistent_voters(true);
-        let builder = builder.state_dir(self.dir.path().join(name).join("state"));
+        let builder = builder.extended_config(extended).state_dir(self.dir.path().join(name).join("state"));
         let (bruit, _) = builder.start(&self.addrs[name]).expect("the voter starts");
         bruit.join(self.addrs.values().map(String::as_str)).expect("the seeds are valid");
         self.running.insert(name.to_owned(), bruit);
