@@ -4,7 +4,7 @@ use std::error::Error;
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bruit_core::limits::NAME_BYTES_MAX;
+use bruit_core::limits::KEY_BYTES_MAX;
 
 #[cfg(feature = "cron")]
 use super::cron::Cron;
@@ -67,7 +67,7 @@ impl Schedule {
     }
 
     fn new(name: String, rule: Rule) -> Result<Self, ScheduleError> {
-        let max = NAME_BYTES_MAX - KEY_PREFIX.len();
+        let max = KEY_BYTES_MAX - KEY_PREFIX.len();
         if !(1..=max).contains(&name.len()) {
             let text = format!("invalid schedule name: it has {} bytes; use 1 to {max}", name.len());
             return Err(ScheduleError(text));
