@@ -535,7 +535,7 @@ mod tests {
             ("BRUIT_HTTP", "0.0.0.0:7947"),
             ("BRUIT_JOIN", "no-port"),
             ("BRUIT_VOTERS", "a:7946"),
-            ("BRUIT_PRESET", "fast"),
+            ("BRUIT_PRESET", "quick"),
             ("BRUIT_INTERFACE", "eth0"),
             ("BRUIT_PRIORITY", "3"),
             ("BRUIT_NO_GSO", "maybe"),
