@@ -1,7 +1,6 @@
 //! The guarantees of the preset `fast`, with six members and 60 shards, with and without persistent voters.
 //!
-//! `BRUIT_FAILOVER_SEEDS` sets the number of seeds. With `--nocapture`, the tests print the figures of
-//! `docs/performance.md`.
+//! `BRUIT_FAILOVER_SEEDS` sets the number of seeds. With `--nocapture`, the tests print their figures.
 
 use core::ops::Range;
 use core::time::Duration;
