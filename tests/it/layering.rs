@@ -32,13 +32,14 @@ const CORE_LAYERS: [(&str, &[&str]); 6] = [
 ];
 
 /// The modules of `drivers/common`, the lowest first.
-const DRIVER_LAYERS: [&str; 14] = [
+const DRIVER_LAYERS: [&str; 15] = [
     "base",
     "disk",
     "discovery",
     "error",
     "platform",
     "options",
+    "schedule",
     "subscriptions",
     "monitoring",
     "driver",

@@ -3,6 +3,7 @@
 mod backup;
 pub(crate) mod connection;
 pub(crate) mod follow;
+mod force;
 pub(crate) mod join;
 pub(crate) mod kv;
 pub(crate) mod lock;
@@ -10,5 +11,6 @@ pub(crate) mod query;
 mod quota;
 pub(crate) mod registers;
 pub(crate) mod run;
+mod schedules;
 pub(crate) mod text;
 pub(crate) mod writes;

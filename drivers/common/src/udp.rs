@@ -101,12 +101,13 @@ pub mod exports {
     pub use crate::driver::live::{LiveView, MemberMap};
     pub use crate::error::register::RegisterError;
     pub use crate::error::{AcquireError, JoinError, RequestError, RotateError, StartError, ValueError};
-    pub use crate::monitoring::health::HealthWarning;
+    pub use crate::monitoring::health::{HealthWarning, WarningId};
     pub use crate::monitoring::metrics::{Metric, Metrics};
     pub use crate::monitoring::stop::StopReason;
     pub use crate::platform::entropy::new_key;
     pub use crate::platform::memory::MemoryNetwork;
     pub use crate::platform::runtime::{Socket, Waiting};
+    pub use crate::schedule::{RunState, Schedule, ScheduleError, ScheduleStatus};
     pub use crate::subscriptions::follow::{KvUpdate, StoreUpdate};
     pub use crate::subscriptions::messages::Message;
     pub use crate::subscriptions::notices::{DriverNotice, RecvError};
@@ -136,7 +137,7 @@ macro_rules! public_names {
         #[doc(inline)]
         pub use $crate::udp::exports::{
             Config, DriverNotice, Expect, Layers, Member, Message, Metrics, NodeId, Notice, Query, Readiness,
-            Request, ShardSet, TaskResult, core,
+            Request, Schedule, ShardSet, TaskResult, core,
         };
 
         /// The settings of a node, and its encryption keys.
@@ -182,7 +183,7 @@ macro_rules! public_names {
             #[doc(inline)]
             pub use $crate::udp::exports::{
                 Leadership, LockLine, LockState, NodeStatus, QuorumState, Reason, Roster, RosterChange,
-                RosterVersion, Rule, Seat, ShardChange, ShardsState,
+                RosterVersion, Rule, RunState, ScheduleStatus, Seat, ShardChange, ShardsState,
             };
         }
 
@@ -191,8 +192,8 @@ macro_rules! public_names {
             #[doc(inline)]
             pub use $crate::udp::exports::{
                 AcquireError, AdminError, ConfigError, JoinError, RecvError, RegisterError,
-                RegisterErrorKind, Rejected, RequestError, RotateError, StartError, StopReason, Trouble,
-                ValueError,
+                RegisterErrorKind, Rejected, RequestError, RotateError, ScheduleError, StartError,
+                StopReason, Trouble, ValueError,
             };
         }
 
@@ -201,7 +202,7 @@ macro_rules! public_names {
             #[doc(inline)]
             pub use $crate::udp::exports::{
                 Answer, Clock, Command, Direction, DriverStats, HealthWarning, Metric, Node, Phase, PingId,
-                Slot, Stats, Status, Time, Traced,
+                Slot, Stats, Status, Time, Traced, WarningId,
             };
         }
 

@@ -5,6 +5,7 @@ use std::net::UdpSocket;
 use std::path::Path;
 use std::time::Duration;
 
+use bruit_udp::core::ExtendedConfig;
 use bruit_udp::{Bruit, Config};
 use tempfile::TempDir;
 
@@ -12,7 +13,9 @@ use crate::support::{Agent, DOCS, command, wait_until};
 
 const VOTERS: [&str; 3] = ["a", "b", "c"];
 const LEASE: Duration = Duration::from_secs(1);
-const SETTINGS: &str = "[election]\nlease = '1s'\npatience = '125ms'\n";
+/// No command is repeated, so the registers keep the timeout of `lan` despite the short lease.
+const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
+const SETTINGS: &str = "[election]\nlease = '1s'\npatience = '125ms'\n[registers]\ntimeout = '10s'\n";
 
 /// Three hosts, each with a directory that stands for `/var/lib/orders`, and an agent for administration.
 struct Hosts {
@@ -56,9 +59,11 @@ impl Hosts {
         config.membership.probe_timeout = Duration::from_millis(80);
         config.election.lease = LEASE;
         config.election.patience = LEASE / 8;
+        let mut extended = ExtendedConfig::default();
+        extended.registers.timeout = Some(REGISTER_TIMEOUT);
 
         let builder = Bruit::builder(name, config).voters(VOTERS).persistent_voters(true);
-        let builder = builder.state_dir(self.dir.path().join(name).join("state"));
+        let builder = builder.extended_config(extended).state_dir(self.dir.path().join(name).join("state"));
         let (bruit, _) = builder.start(&self.addrs[name]).expect("the voter starts");
         bruit.join(self.addrs.values().map(String::as_str)).expect("the seeds are valid");
         self.running.insert(name.to_owned(), bruit);
@@ -86,7 +91,7 @@ impl Hosts {
         let lines: Vec<&str> =
             blocks.flat_map(|block| block.lines().take_while(|line| *line != "```")).collect();
         assert!(!lines.is_empty(), "{heading} has commands");
-        for line in lines {
+        for line in lines.into_iter().flat_map(|line| line.split(" && ")) {
             self.execute(line);
         }
     }
@@ -98,14 +103,13 @@ impl Hosts {
             Some(("restart", name)) => {
                 self.stop(name);
                 self.start(name);
-                self.check();
             }
             Some(_) => panic!("unknown action: {line}"),
             None => self.shell(line),
         }
     }
 
-    /// Repeats a command until it succeeds, on each host that its comment names.
+    /// Runs a command once on each host that its comment names. It must succeed.
     fn shell(&self, line: &str) {
         let hosts = line.split_once("# on ").map_or("a", |(_, hosts)| hosts);
         let binaries = Path::new(env!("CARGO_BIN_EXE_bruit")).parent().expect("a directory");
@@ -113,28 +117,21 @@ impl Hosts {
         for host in hosts.split([' ', ',']).filter(|word| VOTERS.contains(word)) {
             let script =
                 format!("PATH='{}':$PATH; {}", binaries.display(), line.replace("/var/lib/orders", host));
-            wait_until(line, || {
-                let mut shell = command("sh");
-                shell
-                    .args(["-c", &script])
-                    .current_dir(&self.dir)
-                    .env("BRUIT_CONTROL", &self.admin().control);
-                let output = shell.output().expect("sh runs");
-                println!("$ {line}\n{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+            let mut shell = command("sh");
+            shell.args(["-c", &script]).current_dir(&self.dir).env("BRUIT_CONTROL", &self.admin().control);
+            let output = shell.output().expect("sh runs");
 
-                output.status.success().then_some(()).or_else(|| {
-                    std::thread::sleep(LEASE / 4);
-                    None
-                })
-            });
+            println!("$ {line}\n{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+            assert!(output.status.success(), "{line}");
         }
     }
 
     fn check(&mut self) {
         self.follow("Check");
-        let is_whole =
-            |voter: &Bruit| voter.readiness().is_ready() && voter.read(|node| node.quorum().votes(node.id()));
-        wait_until("all voters are ready", || self.running.values().all(is_whole).then_some(()));
+        for (name, voter) in &self.running {
+            assert!(voter.read(|node| node.quorum().votes(node.id())), "{name} votes");
+            assert!(!voter.read(|node| node.registers().awaits_admission()), "{name} has the data");
+        }
         assert_eq!(self.running.len(), 3);
     }
 
@@ -156,8 +153,8 @@ impl Hosts {
 fn started() -> Hosts {
     let mut hosts = Hosts::new();
     hosts.follow("Start");
-    hosts.put("first");
     hosts.check();
+    hosts.put("first");
     hosts
 }
 
@@ -165,6 +162,7 @@ fn started() -> Hosts {
 fn upgrade_and_replacement_keep_the_data() {
     let mut hosts = started();
     hosts.follow("Upgrade");
+    hosts.check();
     hosts.follow("Replace a voter");
     hosts.assert_value("first");
 }
@@ -186,9 +184,16 @@ fn restore_returns_to_the_backup() {
 #[test]
 fn survivor_recovers_from_two_lost_disks_while_it_runs() {
     let mut hosts = started();
+    hosts.check();
     hosts.destroy("b");
     hosts.destroy("c");
 
     hosts.follow("Recover from a lost majority");
     hosts.assert_value("first");
+}
+
+#[test]
+fn page_stays_short() {
+    let page = std::fs::read_to_string(format!("{DOCS}/three-voters.md")).expect("the page exists");
+    assert!(page.split_whitespace().count() <= 900);
 }

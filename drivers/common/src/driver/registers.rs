@@ -187,8 +187,8 @@ impl Driver {
             reported.filter(|state| !matches!(state, RegisterState::Serving | RegisterState::Unused));
         match (obstacle, self.node.election().leadership()) {
             (Some(state), _) => state,
-            (None, Following { leader, .. }) => RegisterState::WaitingFor(vec![leader]),
-            (None, Leading { .. }) => RegisterState::WaitingFor(vec![self.node.id()]),
+            (None, Following { leader, .. }) => RegisterState::LeaderSilent(leader),
+            (None, Leading { .. }) => RegisterState::LeaderSilent(self.node.id()),
             (None, _) => RegisterState::NoLeader,
         }
     }
@@ -211,6 +211,12 @@ impl Driver {
             // The application has submitted the command itself, and expects the notice.
             return self.push(DriverNotice::Node(Notice::Register { id, result }));
         };
+
+        if let (Ok(RegisterResponse::Value(Some(register))), CallKind::FencedRead(request)) =
+            (&result, &caller.kind)
+        {
+            self.record_schedule(&request.key, &register.value);
+        }
 
         match (result, caller) {
             (Ok(response), caller) => caller.sender.send(Ok(response)),

@@ -141,6 +141,7 @@ impl Runner {
 
         let shares = self.context.oracle().finish_shards(self.context.now());
         self.context.log(&format!("shards per worker: {shares:?}"));
+        self.context.log(&format!("scheduled runs: {}", super::worker::scheduled::count(&self.context.dir)));
         let (taken, refused) = super::worker::requests::count(&self.context.dir)?;
         self.context.log(&format!("requests to shards: {taken} taken, {refused} refused"));
         if taken == 0 {
@@ -224,6 +225,7 @@ impl Runner {
             Fault::WipeMajority => self.wipe_and_recover(&voters[..=VOTERS / 2], duration)?,
             Fault::RollingRestart => {
                 for agent in order {
+                    self.wait_for_stop_check(*agent)?;
                     self.agents[agent.0].stop(Duration::ZERO);
                     self.agents[agent.0].switch_binary();
                     self.wait_until_healthy()?;

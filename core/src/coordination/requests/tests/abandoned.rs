@@ -44,7 +44,7 @@ fn goodput(interval: u64, departure: Departure) -> usize {
     timely
 }
 
-// Rule J9.
+// Rule J11.
 #[test]
 fn slightly_overloaded_task_serves_the_callers_that_still_wait() {
     for departure in [Departure::Cancels, Departure::Silent] {
@@ -53,7 +53,7 @@ fn slightly_overloaded_task_serves_the_callers_that_still_wait() {
     }
 }
 
-// Rule J9.
+// Rule J11.
 #[test]
 #[ignore = "long"]
 fn heavily_overloaded_task_serves_the_callers_that_still_wait() {
@@ -63,7 +63,7 @@ fn heavily_overloaded_task_serves_the_callers_that_still_wait() {
     }
 }
 
-// Rule J9.
+// Rule J11.
 #[test]
 fn long_queue_of_callers_that_take_turns_keeps_its_order() {
     let mut cluster = Cluster { echoes: false, ..Cluster::new() };
