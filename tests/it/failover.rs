@@ -2,10 +2,10 @@
 //!
 //! `BRUIT_FAILOVER_SEEDS` sets the number of seeds. With `--nocapture`, the tests print their figures.
 
+use core::error::Error;
 use core::ops::Range;
 use core::time::Duration;
 use std::collections::BTreeMap;
-use std::error::Error;
 use std::sync::{Arc, Mutex};
 
 use bruit::tokio::{Builder, Shard, ShardSet, TaskResult};

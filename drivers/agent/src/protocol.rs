@@ -467,7 +467,7 @@ pub(crate) enum Reply {
     RegisterTimeout {
         timeout_ms: u64,
     },
-    Status(StatusView),
+    Status(Box<StatusView>),
     Health(HealthView),
     Info(Box<InfoView>),
     Line(LineView),

@@ -136,7 +136,7 @@ impl RequestHandler {
             Request::ChangeTags { set, unset } => self.change_tags(set, &unset),
             Request::Status {} => {
                 let status = bruit.read(|node| StatusView::of(node, bruit.clock().now()));
-                Ok(Reply::Status(status.with_warnings(self.health_warnings())))
+                Ok(Reply::Status(Box::new(status.with_warnings(self.health_warnings()))))
             }
             Request::Info {} => {
                 let mut info = bruit.read(|node| InfoView::of(node, bruit.clock().now()));

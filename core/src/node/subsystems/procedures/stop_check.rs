@@ -86,6 +86,7 @@ impl Subsystems {
 /// The voter's side. Each error describes an obstacle.
 impl Subsystems {
     /// Returns this voter's warnings, unless it objects to the stop.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "every other state is an obstacle")]
     pub(in crate::node::subsystems) fn judge_stop(
         &self,
         stopped: Option<NodeId>,
