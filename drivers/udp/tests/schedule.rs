@@ -13,12 +13,13 @@ fn each_run_continues_where_the_last_success_ended() {
     bruit.start().expect("it starts");
 
     let (sender, runs) = channel();
-    let schedule = Schedule::every("a \"job\"", Duration::from_secs(1)).expect("valid");
+    let schedule =
+        Schedule::every(format!("a \"job\"{}", "x".repeat(233)), Duration::from_secs(1)).expect("valid");
     let task = bruit.spawn_schedule(schedule, move |run| Ok(sender.send((run.since(), run.due()))?));
     let [first, second] = [(); 2].map(|()| runs.recv_timeout(Duration::from_secs(30)).expect("a run"));
 
     assert_eq!([first.0, second.0], [None, Some(first.1)]);
-    assert!(bruit.metrics().to_prometheus().contains(r#"schedule="a \"job\""}"#));
+    assert!(bruit.metrics().to_prometheus().contains(r#"schedule="a \"job\"xx"#));
 
     task.expect("spawned").stop();
     assert_eq!(bruit.metrics().schedules, []);

@@ -10,7 +10,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-member-without-the-keys-is-ready",
         checks: &["CK5"],
-        patches: &[("core/src/node/subsystems/readiness.rs", "keys if keys.is_complete() ||", "_ if true ||")],
+        patches: &[(
+            "core/src/node/subsystems/readiness.rs",
+            "keys if keys.is_complete() ||",
+            "_ if true ||",
+        )],
         by: By::StoreSweep,
     },
     Mutant {

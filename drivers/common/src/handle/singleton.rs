@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
-use bruit_core::limits::NAME_BYTES_MAX;
+use bruit_core::limits::KEY_BYTES_MAX;
 use bruit_core::locks::stop_grace;
 use bruit_core::shards::retry_delay;
 use bruit_core::text::quoted;
@@ -54,8 +54,8 @@ impl<W: WakeUp> SingletonUse<W> {
     /// # Errors
     /// The name is empty or too long, or the node is leaving or has stopped.
     pub fn new(shared: &Arc<Shared<W>>, name: String) -> Result<Arc<Self>, Rejected> {
-        if !(1..=NAME_BYTES_MAX).contains(&name.len()) {
-            return Err(Rejected::Oversized { what: Field::Name, len: name.len(), max: NAME_BYTES_MAX });
+        if !(1..=KEY_BYTES_MAX).contains(&name.len()) {
+            return Err(Rejected::Oversized { what: Field::Name, len: name.len(), max: KEY_BYTES_MAX });
         }
 
         let driver = shared.lock();
