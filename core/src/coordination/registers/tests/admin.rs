@@ -195,7 +195,7 @@ fn addition_before_a_needed_recovery_is_refused_without_a_wait() {
     assert!(cluster.lan.now.since(started) < Duration::from_secs(1));
 }
 
-// Rule J11.
+// Rule J9.
 #[test]
 fn stop_check_passes_without_creating_the_registers() {
     let mut cluster = Cluster::unused(|_| {});
@@ -204,7 +204,7 @@ fn stop_check_passes_without_creating_the_registers() {
     assert!(cluster.failure(AdminOp::CheckStop(Some(NodeId(9)))).contains("not a known member"));
 }
 
-// Rule J11.
+// Rule J9.
 #[test]
 fn stop_check_sees_a_crash_before_the_failure_detector() {
     let mut cluster = Cluster::new();
@@ -215,7 +215,7 @@ fn stop_check_sees_a_crash_before_the_failure_detector() {
     cluster.run(AdminOp::CheckStop(Some(NodeId(1))));
 }
 
-// Rule J11.
+// Rule J9.
 #[test]
 fn stop_check_waits_until_a_restarted_voter_is_ready() {
     let mut cluster = Cluster::new();
@@ -225,7 +225,7 @@ fn stop_check_waits_until_a_restarted_voter_is_ready() {
     assert!(cluster.lan.nodes[&1].readiness(cluster.lan.now).is_ready());
 }
 
-// Rule J11.
+// Rule J9.
 #[test]
 fn stop_check_fails_if_no_majority_would_remain() {
     let mut cluster = Cluster::with_voters(&[1, 2], |_| {});
@@ -234,7 +234,7 @@ fn stop_check_fails_if_no_majority_would_remain() {
     }
 }
 
-// Rule J11.
+// Rule J9.
 #[test]
 fn stop_check_fails_while_the_registers_need_a_recovery() {
     let mut cluster = Cluster::new();
@@ -267,9 +267,12 @@ fn recovery_of_a_majority_that_is_not_lost_changes_nothing() {
     cluster.crash(2);
     cluster.lan.run(15_000);
 
-    for (survivors, cause) in
-        [(&[1][..], "node-3 is alive"), (&[1, 3], "are a majority"), (&[1, 3, 4], "node-4 is not a voter")]
-    {
+    for (survivors, cause) in [
+        (&[1][..], "node-3 is alive"),
+        (&[1, 2], "node-3 is alive"),
+        (&[1, 3], "are a majority"),
+        (&[1, 3, 4], "node-4 is not a voter"),
+    ] {
         let message = cluster.failure(AdminOp::RecoverMajority(node_ids(survivors)));
         assert!(message.contains(cause), "{message}");
     }

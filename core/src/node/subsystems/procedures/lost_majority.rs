@@ -48,15 +48,16 @@ impl Subsystems {
         let Some(&first) = survivors.first() else {
             return Step::End(Err(self.refusal(Rejected::TooFewVoters, cx)));
         };
+
+        // This node may reach a voter that the survivor does not. The check precedes every wait, or a later partition
+        // could trigger the force.
+        if let Some(voter) = self.live_dropped_voter(survivors) {
+            return self.on_live_voter(voter, started_at, cx);
+        }
         if let Some(absent) = survivors.iter().find(|id| !self.can_reach(**id)) {
             return Step::wait(format!("{} has not joined yet", Explainer::new(self, cx).name_of(*absent)));
         }
-
-        // This node may reach a voter that the survivor does not.
-        match self.live_dropped_voter(survivors) {
-            Some(voter) => self.on_live_voter(voter, started_at, cx),
-            None => Step::Send(AdminOp::RecoverMajority(survivors.to_vec()), Some(first)),
-        }
+        Step::Send(AdminOp::RecoverMajority(survivors.to_vec()), Some(first))
     }
 
     /// Refuses the recovery if a voter still sends. One that has just crashed is marked down within seconds.
@@ -127,6 +128,10 @@ impl Subsystems {
         }
         if let Some(voter) = self.live_dropped_voter(survivors) {
             return Err(self.refusal(Rejected::VoterAlive(voter), cx));
+        }
+        // The voters of a later roster may be alive.
+        if self.upper.get().quorum.rosters.is_fetching() {
+            return Err(AdminError::Unavailable(format!("{} is fetching a later roster", name_of(local.me))));
         }
         let Some(roster) = local.roster.as_ref().filter(|_| local.is_confirmed) else {
             let name = name_of(local.me);

@@ -22,9 +22,8 @@ impl Subsystems {
             Err(obstacle) => return Step::wait(obstacle),
         };
 
-        // Only the leader knows the state of the registers, so it is asked even about its own stop.
-        let may_lead =
-            |id: &NodeId| self.known_leader(cx).map_or(self.can_reach(*id), |leader| leader == *id);
+        // Only the leader knows the state of the registers, and the stopped voter may have just become the leader.
+        let may_lead = |id: &NodeId| self.can_reach(*id) || self.known_leader(cx) == Some(*id);
         check.pending.extend(check.stopped.filter(|id| self.quorum_view().votes(*id)).filter(may_lead));
         self.ask_next_voter(check, cx)
     }
