@@ -59,9 +59,12 @@ fn a_failure_shows_owners_and_warnings_and_admits_that_it_was_not_shrunk() {
     let text = quick(service).progress(name, |_| 0).try_run().unwrap_err().to_string();
 
     let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    for expected in
-        ["partition 1 advances", "failed: no database", "shards of \"work\" are: 0=", "Raise `shrink_for`"]
-    {
+    for expected in [
+        "partition 1 advances",
+        "failed: no database",
+        "shards of \"work\" are: 0=",
+        "`shrink_for` allows more",
+    ] {
         assert!(words.contains(expected), "{expected}: {text}");
     }
     assert!(!text.contains("smallest") && !text.contains("'s map"), "{text}");

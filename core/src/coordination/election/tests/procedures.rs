@@ -413,7 +413,7 @@ fn survivor_without_any_peer_recovers_from_a_lost_majority() {
     }
 }
 
-// Rule J11.
+// Rule J9.
 #[test]
 #[ignore = "long"]
 fn stop_check_names_differing_leases_and_permits_their_rolling_restart() {
