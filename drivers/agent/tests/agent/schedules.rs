@@ -7,6 +7,7 @@ use std::{fs, thread};
 
 use serde_json::{Value, json};
 
+use crate::protocol::Client;
 use crate::support::{Agent, KillOnDrop, bruit, signal, start_trio, wait_until};
 
 const VOTERS: [&str; 3] = ["--voters", "a,b,c", "--persistent-voters"];
@@ -99,11 +100,9 @@ fn a_job_that_completes_after_sigterm_is_recorded_before_the_exit() {
 fn mistakes_end_the_command_at_its_start() {
     let dir = tempfile::tempdir().expect("a directory");
     let agent = Agent::start(dir.path(), "a", &[]);
-    for (args, code, cause) in [
-        (["0 0 3 * * *", "--", "true"], 3, "but found 6"),
-        (["@daily", "--", "./missing"], 127, "not found"),
-        (["@daily", "--", "true"], 1, "--voters"),
-    ] {
+    for (args, code, cause) in
+        [(["0 0 3 * * *", "--", "true"], 3, "but found 6"), (["@daily", "--", "./missing"], 127, "not found")]
+    {
         let mut command = bruit();
         let output = command
             .args(["schedule", "job", "--control"])
@@ -114,6 +113,30 @@ fn mistakes_end_the_command_at_its_start() {
         let text = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(code) && text.contains(cause), "{output:?}");
     }
+}
+
+#[test]
+fn a_standby_continues_after_its_agent_has_left() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut agent = Agent::start_with_args(dir.path(), "a", &[], &["--dev"]);
+    let mut holder = Client::connect(&agent.control);
+    holder.request(r#"{"do":"lock","name":"job","try":false,"accept":true}"#);
+    holder.send(r#"{"do":"accept_lock"}"#);
+
+    let log = dir.path().join("log");
+    let mut command = bruit();
+    command.args(["schedule", "job", "@daily", "--control"]).arg(&agent.control).args(["--", "true"]);
+    let _standby =
+        KillOnDrop(command.stderr(fs::File::create(&log).expect("created")).spawn().expect("it starts"));
+    let wait_for =
+        |text: &str| wait_until(text, || fs::read_to_string(&log).ok().filter(|log| log.contains(text)));
+    wait_for("waiting for job");
+
+    agent.signal("TERM");
+    wait_for("is leaving");
+    drop(holder);
+    agent.wait_exit();
+    wait_for("no agent at");
 }
 
 #[test]

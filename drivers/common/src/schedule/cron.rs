@@ -52,6 +52,8 @@ impl Cron {
 /// Returns a parser that reads these fields as a cron daemon does.
 fn parser_for(fields: &[&str]) -> Result<CronParser, String> {
     match fields {
+        [first, ..] if first.contains("tz=") => Err("pass the time zone separately".to_owned()),
+        ["@every", ..] => Err("for a period, use --every or `Schedule::every`".to_owned()),
         [minute, hour, day, _, weekday] => {
             // A daemon looks only at the first character, so `*/2` counts as a wildcard too.
             let is_interval = minute.starts_with('*') || hour.starts_with('*');

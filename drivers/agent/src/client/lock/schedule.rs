@@ -82,9 +82,9 @@ fn repeat_turns() -> Result<(), Failure> {
         let started = Instant::now();
         let code = run_turn(&stop, &exits).map_err(Failure::refused)?;
 
-        // A refusal at the start is the user's mistake. Later it means that the agent is leaving or restarting.
-        if let Some(code @ (1 | Failure::USAGE_EXIT_CODE)) = code.filter(|_| is_first) {
-            return Err(Failure::Exit(code, String::new()));
+        // Other failures are retried, because the agent also refuses the lock while it leaves or starts.
+        if is_first && code == Some(Failure::USAGE_EXIT_CODE) {
+            return Err(Failure::Exit(Failure::USAGE_EXIT_CODE, String::new()));
         }
         is_first = false;
 

@@ -66,6 +66,8 @@ fn an_error_names_its_cause() {
         ("0 0 3 * * *", "UTC", "but found 6"),
         ("", "UTC", "but found 0"),
         ("@reboot", "UTC", "not a time"),
+        ("CRON_TZ=UTC 0 3 * * *", "UTC", "time zone separately"),
+        ("@every 5m", "UTC", "--every"),
         ("@nightly", "UTC", "@daily"),
         ("0 0 30 2 *", "UTC", "never comes"),
         ("61 * * * *", "UTC", "invalid cron expression"),

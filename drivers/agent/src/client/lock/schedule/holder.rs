@@ -26,9 +26,6 @@ use crate::protocol::refusal::Code;
 use crate::protocol::registers::FenceView;
 use crate::protocol::{Reply, Request};
 
-/// The exit code of a failed turn. It differs from the codes with which the agent refuses a lock.
-const EXIT_TURN_FAILED: u8 = 75;
-
 pub(super) fn run(
     schedule: &Schedule,
     command: &[OsString],
@@ -37,9 +34,7 @@ pub(super) fn run(
     let result = ProcessHolder::new(command, control)
         .map_err(|failure| failure.to_string())
         .and_then(|holder| run_next_blocking(schedule, &holder).map_err(|error| error.to_string()));
-    result.map_err(|text| {
-        Failure::Exit(EXIT_TURN_FAILED, format!("{} failed: {text}", quoted(schedule.name())))
-    })
+    result.map_err(|text| Failure::Refused(format!("{} failed: {text}", quoted(schedule.name()))))
 }
 
 /// Returns a pipe that stays readable once this process has been told to stop.
