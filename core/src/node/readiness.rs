@@ -49,7 +49,7 @@ impl Node {
     /// Returns the members whose paths drop this member's long datagrams, but deliver those of 1,200 bytes.
     ///
     /// The node shortens its broadcasts and writes to them, but membership gossip can still be lost. Lower
-    /// [`Config::mtu`] on all members. A small MTU does not affect [`readiness`](Self::readiness).
+    /// [`mtu`](crate::Config::mtu) on all members. A small MTU does not affect [`readiness`](Self::readiness).
     #[doc(alias("black hole", "PMTUD"))]
     pub fn small_mtu_peers(&self) -> impl Iterator<Item = NodeId> {
         self.subsystems.upper.get().broadcast.small_mtu_peers()
