@@ -12,7 +12,7 @@ use super::sim::Sim;
 use crate::base::Index;
 use crate::process::engine::Write;
 use crate::process::host::Snapshot;
-use crate::process::{Join, Process, Spawn, Status, WallClock};
+use crate::process::{Input, Join, Process, Spawn, Status, WallClock};
 
 impl<P: Process> Sim<P> {
     /// Moves a process to the address of a crashed process. The crashed process gets a new address. A running
@@ -144,8 +144,14 @@ impl<P: Process> Sim<P> {
         let Some(process) = entry.process.as_ref().and_then(P::save) else { return Ok(()) };
         let writes = self.engine.writes.of(index, entry.host.boots);
         let writes = writes.map(|write| (write.slot, write.serial, write.bytes.clone())).collect();
-        entry.host.saved =
-            Some(Snapshot { process, boots: entry.host.boots, disk: entry.host.disk.clone(), writes });
+        let confirmed = entry.host.confirmed.clone();
+        entry.host.saved = Some(Snapshot {
+            process,
+            boots: entry.host.boots,
+            disk: entry.host.disk.clone(),
+            writes,
+            confirmed,
+        });
 
         self.hash_operation(12, index);
         self.observe(&Happening::Saved { node: index })
@@ -178,6 +184,7 @@ impl<P: Process> Sim<P> {
         self.reschedule(copy, self.cluster.now);
         self.read_key_file(copy)?;
         self.notify_address(copy)?;
+        self.confirm_saved_writes(copy, &saved)?;
         Ok(copy)
     }
 
@@ -191,7 +198,16 @@ impl<P: Process> Sim<P> {
         self.observe(&Happening::Restarted { node: index, memory: Memory::Snapshot })?;
         self.reschedule(index, self.cluster.now);
         self.read_key_file(index)?;
-        self.notify_address(index)
+        self.notify_address(index)?;
+        self.confirm_saved_writes(index, &saved)
+    }
+
+    /// Reports the writes that had completed while the saved process was paused. It would wait for them for ever.
+    fn confirm_saved_writes(&mut self, index: Index, saved: &Snapshot) -> Result<(), Violation> {
+        for &(slot, serial) in &saved.confirmed {
+            self.input(index, serial, Input::Stored { slot, serial })?;
+        }
+        Ok(())
     }
 
     /// Restores a process and its disk from a snapshot, and resubmits the disk writes that were pending.

@@ -28,8 +28,13 @@ fn paused_process_learns_of_a_completed_write_when_it_resumes() {
     let history = |sim: &Sim<Node>| sim.cluster().node(Index(0)).map(|node| node.recent_all().count());
     assert_eq!(history(&sim), Some(0), "delivery waits for the write");
 
+    sim.save(Index(0)).expect("no check fails");
     sim.resume(Index(0), Release::InboxFirst).expect("no check fails");
     assert_eq!(history(&sim), Some(1));
+
+    sim.crash(Index(0)).expect("no check fails");
+    sim.restart(Index(0), crate::Memory::Snapshot).expect("no check fails");
+    assert_eq!(history(&sim), Some(1), "a snapshot keeps the pending notification");
 }
 
 #[test]
