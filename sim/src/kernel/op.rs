@@ -735,7 +735,7 @@ pub enum Op {
         /// The processes.
         #[serde(with = "crate::base::names::group")]
         nodes: Vec<Index>,
-        /// The lease; at most that of the run, from which the checks compute their bounds. Zero turns the
+        /// The new lease; at most the run's lease, from which the checks compute their bounds. Zero turns the
         /// election off.
         #[serde(with = "crate::base::span")]
         lease: Duration,

@@ -242,7 +242,7 @@ impl Window {
         }
     }
 
-    /// Drains a short queue after a loss. `deviation` is that of the round trip, and tells a queue from jitter.
+    /// Drains a short queue after a loss. The round trip's `deviation` distinguishes a queue from jitter.
     pub(super) fn drain_if_overflowing(&mut self, number: u64, deviation: Duration, flight: Flight) {
         let noise = DELAY_MIN + deviation * 8;
         if self.queueing() > noise.min(DELAY_MAX / 2) {

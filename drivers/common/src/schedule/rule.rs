@@ -39,7 +39,7 @@ impl Schedule {
     /// Creates a schedule from a crontab expression, such as `0 3 * * mon-fri` or `@daily`, and a time zone, such
     /// as `Europe/Berlin` or `UTC`. Requires the feature `cron`.
     ///
-    /// A time of day that daylight saving time skips runs directly after the gap, and one that it repeats runs
+    /// At a daylight saving transition, a skipped time runs directly after the gap, and a repeated time runs
     /// once. If the minute or the hour starts with `*`, the job keeps its interval instead.
     ///
     /// # Errors
@@ -95,7 +95,7 @@ impl Schedule {
         self
     }
 
-    /// Returns the name, which is also that of the schedule's lock.
+    /// Returns the name. The schedule's lock has the same name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
