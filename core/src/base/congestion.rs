@@ -219,7 +219,8 @@ impl Path {
             return overtaken.map_or(Time::ZERO, |record| record.sent + self.reordering());
         }
 
-        let marker = self.records.iter().rfind(|record| record.marker.is_some());
+        let index = (self.marked_end - 1).checked_sub(self.first_record);
+        let marker = index.and_then(|index| self.records.get(usize::try_from(index).ok()?));
         let interval = self.timeout() * (1 << (self.polls / 2).min(8));
         marker.map_or(Time::ZERO, |record| record.sent).max(self.progress_at) + interval.min(POLL_MAX)
     }

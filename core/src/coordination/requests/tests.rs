@@ -10,6 +10,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::vec::Vec;
 
+use super::channel::FLUSH_FRAMES_MAX;
 use super::{RequestFailure, RequestId, RequestReply, ShardRequest, TakenRequest};
 use crate::lan::{Lan, addr, boot};
 use crate::limits::{QUERY_TIME_MAX, REQUEST_BYTES_MAX};
@@ -187,6 +188,26 @@ fn concurrent_requests_share_datagrams() {
 
     assert!(ids.iter().all(|id| cluster.results[id].is_ok()));
     assert!(cluster.frames() < 32, "{} frames", cluster.frames());
+}
+
+#[test]
+fn large_window_is_sent_in_several_events() {
+    let mut cluster = Cluster::new();
+    let burst = |cluster: &mut Cluster| [(); 8].map(|()| cluster.send(SENDER, vec![7; 60_000]));
+    for id in burst(&mut cluster) {
+        assert!(cluster.result(id).is_ok());
+    }
+    cluster.run(10);
+    burst(&mut cluster);
+
+    let now = cluster.lan.now;
+    let sender = cluster.lan.nodes.get_mut(&SENDER).expect("the sender runs");
+    let mut out = crate::Outbox::new();
+    sender.handle_into(Event::Tick, now, &mut out);
+
+    let frames = out.datagrams().filter(|(to, _)| *to == addr(OWNER)).count();
+    assert_eq!(frames as u64, FLUSH_FRAMES_MAX);
+    assert_eq!(sender.next_wake(), Some(now + Duration::from_nanos(1)));
 }
 
 #[test]

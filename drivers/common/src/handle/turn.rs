@@ -15,7 +15,8 @@ use crate::socket::DATAGRAM_BYTES_MAX;
 use crate::socket::gso::Received;
 use crate::socket::trace::Direction;
 
-/// The maximum number of reads from one socket before the timers run.
+/// The maximum number of reads from one socket before the timers run. Each datagram of a batch counts as a read,
+/// because its sender waits for the acknowledgements that the next tick sends.
 pub(crate) const BATCH_READS_MAX: usize = 256;
 /// The maximum time spent reading from one socket before the timers run.
 pub(crate) const BATCH_DURATION_MAX: Duration = Duration::from_millis(10);
@@ -109,9 +110,12 @@ impl<W: WakeUp> Turn<W> {
 
     fn read_socket(&mut self, receive: impl Fn(&mut [u8]) -> io::Result<Received>) -> Sockets {
         let started = self.shared.clock().now();
-        for _ in 0..BATCH_READS_MAX {
+        let mut reads = 0;
+        while reads < BATCH_READS_MAX {
             let failing_since = self.failing_since.take().unwrap_or(started);
-            match receive(&mut self.buffer) {
+            let result = receive(&mut self.buffer);
+            reads += result.as_ref().map_or(1, |batch| batch.len.div_ceil(batch.each.max(1)).max(1));
+            match result {
                 Ok(received) => self.on_received(received),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Sockets::Drained,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

@@ -53,7 +53,7 @@ fn takes_of_a_small_device_wait_for_room_for_their_responses() {
 #[test]
 #[ignore = "long"]
 fn many_takes_wait_for_room_for_their_responses() {
-    assert_all_arrive_within_the_budget(&Config::lan("test"), 1_000, 65_000);
+    assert_all_arrive_within_the_budget(&Config::lan("test"), 5_000, 65_000);
 }
 
 #[test]
