@@ -757,6 +757,11 @@ pub enum Op {
         #[serde(default, with = "crate::base::span")]
         within: Duration,
     },
+    /// Makes a member give up the requests of its latest [`ShardRequest`](Self::ShardRequest).
+    CancelRequests {
+        /// The sender.
+        node: Index,
+    },
 }
 
 const fn first_network() -> u8 {

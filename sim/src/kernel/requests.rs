@@ -38,14 +38,24 @@ impl<P: Process> Sim<P> {
         count: u32,
         within: Duration,
     ) -> Result<(), Violation> {
+        self.engine.latest_requests.retain(|(sender, _)| *sender != node);
+        self.engine.started_request = None;
+
         for set in self.shard_sets.clone() {
             for _ in 0..count {
                 let payload = self.generate_payload(node, bytes as usize);
                 let request = ShardRequest::new(&set.name, self.serial.to_le_bytes(), payload).within(within);
                 self.command(node, Command::Request(request))?;
+                self.engine.latest_requests.extend(self.engine.started_request.take().map(|id| (node, id)));
             }
         }
         Ok(())
+    }
+
+    pub(super) fn cancel_requests(&mut self, node: Index) -> Result<(), Violation> {
+        let latest: Vec<_> =
+            self.engine.latest_requests.extract_if(.., |(sender, _)| *sender == node).collect();
+        latest.into_iter().try_for_each(|(_, id)| self.command(node, Command::CancelRequest(id)))
     }
 
     /// Schedules what the tasks of a process do about the notices of the current input.

@@ -232,6 +232,8 @@ impl Io<'_> {
         self.engine.accepted = answer.is_ok();
         if let Ok(Answer::Requested(id)) = answer {
             self.engine.register_clients.on_accepted(self.me, *id);
+        } else if let Ok(Answer::RequestStarted(id)) = answer {
+            self.engine.started_request = Some(*id);
         }
         self.engine.hash.add(2 + u64::from(answer.is_ok()));
         self.engine.outputs.record(|| Output::Answered(answer.clone()));

@@ -11,6 +11,8 @@ const STREAMS: u32 = 2;
 const REQUESTS_PER_STREAM: u32 = 80;
 /// The number of faults and hand-overs that coincide with a burst of requests.
 const BURSTS: usize = 6;
+/// The sender gives up one in this many bursts, just after the disturbance.
+const CANCELLED_ONE_IN: usize = 3;
 
 impl Builder {
     /// Adds requests to most plans with shards. This step has a random stream of its own, to keep the rest of the
@@ -35,9 +37,14 @@ impl Builder {
                 || matches!(op, Op::ShardWeight { .. } | Op::HandOver { .. } | Op::AwaitLeader { .. })
         };
         let late = self.plan.acts.iter().rev().filter(|act| act.at > WARM_UP * 2 && is_disturbance(&act.op));
-        for at in late.map(|act| act.at).take(BURSTS).collect::<Vec<_>>() {
+        for (number, at) in late.map(|act| act.at).take(BURSTS).enumerate().collect::<Vec<_>>() {
             let lead = self.duration(Duration::ZERO, Duration::from_millis(100));
             let burst = self.request(24);
+            if let Op::ShardRequest { node, .. } = burst
+                && number % CANCELLED_ONE_IN == 0
+            {
+                self.act(at + lead, Op::CancelRequests { node });
+            }
             self.act(at - lead, burst);
         }
     }

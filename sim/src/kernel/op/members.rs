@@ -61,6 +61,7 @@ impl Op {
             | Self::Register { node, .. }
             | Self::ShardWeight { node, .. }
             | Self::ShardRequest { node, .. }
+            | Self::CancelRequests { node }
             | Self::Expect { that: Assertion::Holds { node, .. } | Assertion::Leads(node), .. }
             | Self::Replace { former: node }
             | Self::Spawn { through: Some(node), .. }

@@ -107,4 +107,5 @@ names! {
     SetLease => "set-lease",
     Arrive => "arrive",
     Depart => "depart",
+    CancelRequests => "cancel-requests",
 }
