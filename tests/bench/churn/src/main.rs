@@ -1,6 +1,7 @@
 //! Measures how a cluster of 20 members ages while a new name joins every two seconds. See `../README.md`.
 
 mod bruit;
+mod chitchat_;
 #[expect(dead_code, reason = "this benchmark reads only the size of the heap")]
 #[path = "../../peers/src/count.rs"]
 mod count;
@@ -14,7 +15,7 @@ use std::time::{Duration, Instant};
 use experiment::{Cluster, Experiment, Figures};
 use network::Network;
 
-const USAGE: &str = "usage: bruit-churn bruit|bruit-with-data|foca [DIVISOR [MINUTES]]";
+const USAGE: &str = "usage: bruit-churn bruit|bruit-with-data|chitchat|foca [DIVISOR [MINUTES]]";
 const NAMES: u32 = 60_000;
 /// Vectors grow in steps and timers have jitter, so a smaller rise does not count as growth.
 const GROWTH_MAX: f64 = 1.05;
@@ -33,6 +34,7 @@ fn main() -> ExitCode {
         "bruit-with-data" => {
             Box::new(Network::<bruit::Member>::new(bruit::Settings { divisor, has_data: true }))
         }
+        "chitchat" => Box::new(chitchat_::Members::new()),
         "foca" => Box::new(Network::<foca_::Member>::new(())),
         bruit::REPLAY => {
             bruit::replay();
