@@ -4,7 +4,7 @@
 //!
 //! | Task | Start with |
 //! |---|---|
-//! | Start a member | [`Builder::from_env`], [`Builder::connect`], [`Bruit::builder`] |
+//! | Start a member | [`Builder::from_env`], then [`Builder::connect`] |
 //! | Find other members by address, DNS or multicast | [`Bruit::join`], [`Builder::multicast`] |
 //! | List members and detect failures | [`Bruit::live_members`], [`Bruit::views`], [`Notice::Member`] |
 //! | Send a message to all members | [`Bruit::broadcast`], [`Bruit::messages`] |
@@ -12,7 +12,7 @@
 //! | Share data that outlives its writer (the **KV store**) | [`Bruit::kv`], [`Kv::put`], [`Kv::watch`] |
 //! | Describe this member (its **member map**) | [`Bruit::put`], [`Bruit::get`], [`Bruit::follow`] |
 //! | Watch the live members with their maps | [`Bruit::live_views`] |
-//! | Expire a value after a TTL | [`Write::ttl`] |
+//! | Expire a value after a TTL | [`Write::ttl`](data::Write::ttl) |
 //! | Detect the minority side of a partition | [`Bruit::quorum_state`] |
 //! | Elect a leader, with failover and fencing tokens | [`Builder::voters`], [`Bruit::token`] |
 //! | Run a job on one member at a time | [`Bruit::spawn_singleton`], [`Bruit::acquire`] |
@@ -49,10 +49,10 @@ pub use bruit_udp::*;
 #[cfg(feature = "udp")]
 #[doc(inline)]
 pub use bruit_udp::{
-    Admin, Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, LiveViews, Lock, Member,
-    Message, Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request, Responses,
-    Run, Schedule, Shard, ShardSet, ShardTasks, Shards, Singleton, SingletonTask, TaskResult, Views,
-    coordination, core, data, diagnostics, errors, host, membership, messaging, settings, transport,
+    Admin, Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, Layers, LiveViews, Lock,
+    Member, Message, Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request,
+    Responses, Run, Schedule, Shard, ShardSet, ShardTasks, Shards, Singleton, SingletonTask, TaskResult,
+    Views, coordination, core, data, diagnostics, errors, host, membership, messaging, settings, transport,
 };
 
 /// The Tokio driver. Its API mirrors the blocking driver at the crate root.
@@ -62,15 +62,17 @@ pub use bruit_udp::{
 #[cfg(feature = "tokio")]
 pub mod tokio {
     // Rustdoc would show every hidden name if the crate were re-exported as a whole.
+    #[doc(no_inline)]
+    pub use bruit_tokio::core;
     #[doc(hidden)]
     pub use bruit_tokio::*;
     #[doc(inline)]
     pub use bruit_tokio::{
-        Admin, Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, LiveViews, Lock, Member,
-        Message, Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request, Responses,
-        Run, Runtime, RuntimeGuard, Schedule, Shard, ShardSet, ShardTasks, Shards, Singleton, SingletonTask,
-        TaskResult, Views, Watch, coordination, core, data, diagnostics, errors, membership, messaging,
-        settings, transport, use_runtime,
+        Admin, Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, Layers, LiveViews, Lock,
+        Member, Message, Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request,
+        Responses, Run, Runtime, RuntimeGuard, Schedule, Shard, ShardSet, ShardTasks, Shards, Singleton,
+        SingletonTask, TaskResult, Views, Watch, coordination, data, diagnostics, errors, membership,
+        messaging, settings, transport, use_runtime,
     };
 }
 

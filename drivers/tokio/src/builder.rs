@@ -41,14 +41,12 @@ pub struct Builder {
 
 /// # Creating a node
 ///
+/// Start a member with [`Builder::from_env`] and [`Builder::connect`]. Use the methods below only if the program
+/// chooses all settings itself, or needs the notices from before the join.
+///
 /// ```no_run
-/// # use bruit_tokio::{Bruit, Config};
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// let (bruit, notices) = Bruit::builder("web-1", Config::lan("shop"))
-///     .state_dir("/var/lib/shop/bruit")
-///     .tag("role", "web")
-///     .start("0.0.0.0:7000")
-///     .await?;
+/// let bruit = bruit_tokio::Builder::from_env()?.tag("role", "web").connect().await?;
 /// # Ok(())
 /// # }
 /// ```
@@ -78,8 +76,39 @@ impl Bruit {
 }
 
 impl Builder {
-    bruit_driver::builder_methods!(keys, voters, new_cluster, gso, runtime, socket, executor, if_blocked);
     bruit_driver::env_methods!(runtime::thread_runtime(), Self::dedicated_thread);
+
+    /// Starts the node, joins the cluster, and waits until the node has checked that its name is free.
+    ///
+    /// The node keeps trying its seeds in the background, so this also succeeds if none responds. Use
+    /// [`Bruit::readiness`] to learn when the member has joined and is in sync.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`start`](Self::start) and [`Bruit::join`], or if another process uses this member's name
+    /// for longer than `membership.name_wait`.
+    pub async fn connect(self) -> Result<Bruit, StartError> {
+        self.setup.check_voters(self.voters.as_deref())?;
+
+        let seeds = self.setup.contacts();
+        let (bruit, _) = match self.setup.bind_address() {
+            Some(addr) => self.start(addr).await?,
+            None if self.socket.is_some() => self.start_anywhere().await?,
+            None => self.start_on_port(DEFAULT_PORT).await?,
+        };
+
+        let has_seeds = !seeds.is_empty();
+        bruit.join(seeds).map_err(StartError::Join)?;
+        until(&bruit.shared, Topic::Status, has_started).await;
+        start_result(&bruit.shared.lock())?;
+
+        if has_seeds {
+            bruit.joined(JOIN_WAIT).await;
+        }
+        Ok(bruit)
+    }
+
+    bruit_driver::builder_methods!(keys, voters, new_cluster, gso, runtime, socket, executor, if_blocked);
     bruit_driver::voters_method!();
     bruit_driver::extended_config_method!();
     bruit_driver::gso_method!();
@@ -121,36 +150,6 @@ impl Builder {
         self
     }
 
-    /// Starts the node, joins the cluster, and waits until the node has checked that its name is free.
-    ///
-    /// The node keeps trying its seeds in the background, so this also succeeds if none responds. Use
-    /// [`Bruit::readiness`] to learn when the member has joined and is in sync.
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`start`](Self::start) and [`Bruit::join`], or if another process uses this member's name
-    /// for longer than `membership.name_wait`.
-    pub async fn connect(self) -> Result<Bruit, StartError> {
-        self.setup.check_voters(self.voters.as_deref())?;
-
-        let seeds = self.setup.contacts();
-        let (bruit, _) = match self.setup.bind_address() {
-            Some(addr) => self.start(addr).await?,
-            None if self.socket.is_some() => self.start_anywhere().await?,
-            None => self.start_on_port(DEFAULT_PORT).await?,
-        };
-
-        let has_seeds = !seeds.is_empty();
-        bruit.join(seeds).map_err(StartError::Join)?;
-        until(&bruit.shared, Topic::Status, has_started).await;
-        start_result(&bruit.shared.lock())?;
-
-        if has_seeds {
-            bruit.joined(JOIN_WAIT).await;
-        }
-        Ok(bruit)
-    }
-
     /// Binds `addr` (`host:port`; port 0 picks a free port) and spawns the node's task. The node sends
     /// nothing until you call [`Bruit::join`] or [`Bruit::start`].
     ///
@@ -178,22 +177,6 @@ impl Builder {
     /// Panics outside a Tokio runtime, or if the runtime has I/O or time disabled.
     pub async fn start_anywhere(self) -> Result<(Bruit, Notices), StartError> {
         self.start_on_port(0).await
-    }
-
-    /// Binds this port on all interfaces, dual-stack where available, and spawns the node's task.
-    ///
-    /// For a DNS name with both IPv4 and IPv6 addresses, the node uses IPv4, so that members bound to
-    /// `0.0.0.0` can reach it.
-    ///
-    /// # Errors
-    ///
-    /// See [`start`](Self::start).
-    ///
-    /// # Panics
-    ///
-    /// Panics outside a Tokio runtime, or if the runtime has I/O or time disabled.
-    pub async fn start_on_port(self, port: u16) -> Result<(Bruit, Notices), StartError> {
-        self.start_at(BindTarget::Port(port)).await
     }
 
     async fn start_at(mut self, target: BindTarget) -> Result<(Bruit, Notices), StartError> {
@@ -285,6 +268,27 @@ impl Builder {
             opened.take_receivers().into_iter().inspect(accept_runs).map(UdpSocket::from_std).collect();
         let sockets = sockets.map_err(|source| StartError::system("watch the socket", source))?;
         Ok((opened, Receivers::System(sockets)))
+    }
+}
+
+/// # Superseded
+impl Builder {
+    /// Binds this port on all interfaces, dual-stack where available, and spawns the node's task.
+    ///
+    /// **Use [`bind`](Self::bind) and [`connect`](Self::connect) instead**, which also join the cluster.
+    ///
+    /// For a DNS name with both IPv4 and IPv6 addresses, the node uses IPv4, so that members bound to
+    /// `0.0.0.0` can reach it.
+    ///
+    /// # Errors
+    ///
+    /// See [`start`](Self::start).
+    ///
+    /// # Panics
+    ///
+    /// Panics outside a Tokio runtime, or if the runtime has I/O or time disabled.
+    pub async fn start_on_port(self, port: u16) -> Result<(Bruit, Notices), StartError> {
+        self.start_at(BindTarget::Port(port)).await
     }
 }
 

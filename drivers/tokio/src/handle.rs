@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bruit_core::quorum::{RosterChange, RosterVersion};
 use bruit_core::{Command, NodeId, PingId, Rejected};
 use bruit_driver::udp::{
     GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, RegisterClient, Shared, Topic, VoteRemoval,
@@ -32,17 +31,16 @@ use crate::watch::Watch;
 /// without leaving the cluster, so the other members treat the node as crashed. The address is released once
 /// the runtime has dropped the node's task.
 ///
-/// Only [`joined`](Self::joined), [`leave`](Self::leave), [`leave_permanently`](Self::leave_permanently),
-/// [`acquire`](Self::acquire), [`acquire_for`](Self::acquire_for),
-/// [`give_up_vote`](Self::give_up_vote), [`change_roster_checked`](Self::change_roster_checked),
-/// [`stop`](Self::stop), [`stopped`](Self::stopped) and [`ping`](Self::ping) are async. All other methods can be called from any thread
-/// or task. Except for [`change_roster`](Self::change_roster), they only lock the node briefly.
+/// The methods that are not async can be called from any thread or task, and only lock the node briefly. The
+/// exceptions are [`rotate_keys`](Self::rotate_keys), which writes a file, and
+/// [`change_roster`](Self::change_roster).
 ///
-/// The methods are grouped by topic: [creating a node](#creating-a-node), [joining and
+/// The methods are grouped by topic: [creating a node](#creating-a-node), [tasks](#tasks), [joining and
 /// leaving](#joining-and-leaving), [membership](#membership), [broadcast](#broadcast), [queries](#queries),
 /// [KV store](#kv-store), [member maps](#member-maps), [quorum and leader
 /// election](#quorum-and-leader-election), [locks](#locks), [shards](#shards), [registers](#registers),
-/// [administration](#administration), [encryption](#encryption), and [monitoring](#monitoring).
+/// [encryption](#encryption), [monitoring](#monitoring) and [administration](#administration). The
+/// [superseded](#superseded) methods come last.
 #[derive(Clone)]
 pub struct Bruit {
     pub(crate) shared: Arc<Shared<TaskWakeUp>>,
@@ -321,35 +319,6 @@ impl Bruit {
 /// # }
 /// ```
 impl Bruit {
-    /// Changes the roster, and returns the new roster version.
-    ///
-    /// With lease elections, a change of the voters waits until a majority of the next voters has responded,
-    /// so that an undetected crash cannot end the quorum. Dropping the future until then cancels the change.
-    /// The call also waits for a majority to store it, as [`change_roster`](Self::change_roster) does.
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`change_roster`](Self::change_roster), or with [`Rejected::AwaitingVoters`] after two
-    /// lease durations.
-    pub async fn change_roster_checked(&self, change: RosterChange) -> Result<RosterVersion, Rejected> {
-        consume_budget().await;
-        let version = self.adopt_roster(change).await?;
-        for delay in self.shared.commit_delays(version) {
-            tokio::time::sleep(delay).await;
-        }
-        Ok(version)
-    }
-
-    async fn adopt_roster(&self, change: RosterChange) -> Result<RosterVersion, Rejected> {
-        for delay in self.shared.roster_retry_delays() {
-            match self.shared.try_change_roster(change.clone()) {
-                Err(Rejected::AwaitingVoters) => tokio::time::sleep(delay).await,
-                result => return result,
-            }
-        }
-        self.shared.try_change_roster(change)
-    }
-
     bruit_driver::leader_methods!(@leader);
     bruit_driver::leader_methods!(@candidacy);
 }

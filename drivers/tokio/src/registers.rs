@@ -54,6 +54,11 @@ impl Registers {
     bruit_driver::register_methods!(async await);
 }
 
+/// # Superseded
+impl Registers {
+    bruit_driver::register_methods!(@superseded async await);
+}
+
 async fn wait(call: RegisterCall) -> Result<RegisterResponse, RegisterError> {
     cooperative(call).await
 }

@@ -43,13 +43,12 @@ impl RefUnwindSafe for Builder {}
 
 /// # Creating a node
 ///
+/// Start a member with [`Builder::from_env`] and [`Builder::connect`]. Use the methods below only if the program
+/// chooses all settings itself, or needs the notices from before the join.
+///
 /// ```no_run
-/// # use bruit_udp::{Bruit, Config};
 /// # fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// let (bruit, notices) = Bruit::builder("web-1", Config::lan("shop"))
-///     .state_dir("/var/lib/shop/bruit")
-///     .tag("role", "web")
-///     .start("0.0.0.0:7000")?;
+/// let bruit = bruit_udp::Builder::from_env()?.tag("role", "web").connect()?;
 /// # Ok(())
 /// # }
 /// ```
@@ -75,12 +74,7 @@ impl Bruit {
 }
 
 impl Builder {
-    bruit_driver::builder_methods!(keys, voters, new_cluster, gso, socket);
     bruit_driver::env_methods!(None, std::convert::identity);
-    bruit_driver::voters_method!();
-    bruit_driver::extended_config_method!();
-    bruit_driver::gso_method!();
-    bruit_driver::socket_method!();
 
     /// Starts the node, joins the cluster, and waits until the node has checked that its name is free.
     ///
@@ -111,6 +105,12 @@ impl Builder {
         Ok(bruit)
     }
 
+    bruit_driver::builder_methods!(keys, voters, new_cluster, gso, socket);
+    bruit_driver::voters_method!();
+    bruit_driver::extended_config_method!();
+    bruit_driver::gso_method!();
+    bruit_driver::socket_method!();
+
     /// Binds `addr` (`host:port`; port 0 picks a free port) and spawns the node's thread. The node sends
     /// nothing until you call [`Bruit::join`] or [`Bruit::start`].
     ///
@@ -139,23 +139,6 @@ impl Builder {
     /// See [`start`](Self::start).
     pub fn start_anywhere(self) -> Result<(Bruit, Notices), StartError> {
         self.start_on_port(0)
-    }
-
-    /// Binds this port on all interfaces, dual-stack where available, and spawns the node's thread.
-    ///
-    /// For a DNS name with both IPv4 and IPv6 addresses, the node uses IPv4, so that members bound to
-    /// `0.0.0.0` can reach it.
-    ///
-    /// # Errors
-    ///
-    /// See [`start`](Self::start).
-    pub fn start_on_port(self, port: u16) -> Result<(Bruit, Notices), StartError> {
-        if self.socket.is_some() {
-            return self.start(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)));
-        }
-        let opened = self.setup.open_on_port(port)?;
-        let opened = opened.with_keys(self.keys)?.with_new_cluster(self.new_cluster)?;
-        run(opened.try_with_voters(self.voters)?.with_gso(self.gso), None)
     }
 }
 
@@ -198,6 +181,28 @@ impl Builder {
             opened.with_keys(self.keys)?.with_new_cluster(self.new_cluster)?.try_with_voters(self.voters)
         };
         Host::start(self.setup, finish, app, local, Box::new(waker))
+    }
+}
+
+/// # Superseded
+impl Builder {
+    /// Binds this port on all interfaces, dual-stack where available, and spawns the node's thread.
+    ///
+    /// **Use [`bind`](Self::bind) and [`connect`](Self::connect) instead**, which also join the cluster.
+    ///
+    /// For a DNS name with both IPv4 and IPv6 addresses, the node uses IPv4, so that members bound to
+    /// `0.0.0.0` can reach it.
+    ///
+    /// # Errors
+    ///
+    /// See [`start`](Self::start).
+    pub fn start_on_port(self, port: u16) -> Result<(Bruit, Notices), StartError> {
+        if self.socket.is_some() {
+            return self.start(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)));
+        }
+        let opened = self.setup.open_on_port(port)?;
+        let opened = opened.with_keys(self.keys)?.with_new_cluster(self.new_cluster)?;
+        run(opened.try_with_voters(self.voters)?.with_gso(self.gso), None)
     }
 }
 

@@ -26,17 +26,17 @@ use crate::wake::{ThreadWakeUp, wait};
 /// Clones refer to the same node. Dropping the last handle stops the node without leaving the cluster, so the
 /// other members treat the node as crashed.
 ///
-/// Only [`joined`](Self::joined), [`leave`](Self::leave), [`leave_permanently`](Self::leave_permanently),
-/// [`acquire`](Self::acquire), [`acquire_for`](Self::acquire_for),
-/// [`give_up_vote`](Self::give_up_vote), [`change_roster`](Self::change_roster),
-/// [`stop`](Self::stop), [`stopped`](Self::stopped) and [`ping`](Self::ping) wait for the network or the disk. All other methods only
-/// lock the node briefly.
+/// The methods that take a timeout wait for the network or the disk, and so do [`stop`](Self::stop),
+/// [`stopped`](Self::stopped), [`ping`](Self::ping), [`schedules`](Self::schedules),
+/// [`rotate_keys`](Self::rotate_keys) and [`change_roster`](Self::change_roster). All others only lock the node
+/// briefly.
 ///
-/// The methods are grouped by topic: [creating a node](#creating-a-node), [joining and
+/// The methods are grouped by topic: [creating a node](#creating-a-node), [tasks](#tasks), [joining and
 /// leaving](#joining-and-leaving), [membership](#membership), [broadcast](#broadcast), [queries](#queries),
 /// [KV store](#kv-store), [member maps](#member-maps), [quorum and leader
 /// election](#quorum-and-leader-election), [locks](#locks), [shards](#shards), [registers](#registers),
-/// [administration](#administration), [encryption](#encryption), and [monitoring](#monitoring).
+/// [encryption](#encryption), [monitoring](#monitoring) and [administration](#administration). The
+/// [superseded](#superseded) methods come last.
 #[derive(Clone)]
 pub struct Bruit {
     pub(crate) shared: Arc<Shared<ThreadWakeUp>>,

@@ -52,18 +52,25 @@
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "drivers are built on std, and one spelling reads better")]
 
-mod admin;
+// Rustdoc lists the methods of `Bruit` in the order of their modules, so those with the main calls come first.
 mod builder;
+
+mod tasks;
+
+mod singleton;
+
+mod schedule;
+
+mod handle;
+
+mod admin;
 mod event_loop;
 mod follow;
-mod handle;
 mod kv;
 mod lock;
 mod registers;
-mod schedule;
 mod shards;
-mod singleton;
-mod tasks;
+mod superseded;
 mod views;
 mod wake;
 

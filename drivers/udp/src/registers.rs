@@ -58,6 +58,11 @@ impl Registers {
     }
 }
 
+/// # Superseded
+impl Registers {
+    bruit_driver::register_methods!(@superseded);
+}
+
 fn wait(call: RegisterCall) -> Result<RegisterResponse, RegisterError> {
     call.wait()
 }

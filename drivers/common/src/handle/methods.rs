@@ -304,13 +304,14 @@ macro_rules! handle_methods {
             self.shared.read(read)
         }
 
-        /// Returns the node's counters.
+        /// Returns the node's raw counters. This is a low-level call: monitor [`metrics`](Self::metrics) instead.
         #[must_use]
         pub fn stats(&self) -> $crate::core::Stats {
             self.read(|node| *node.stats())
         }
 
-        /// Returns the driver's counters: socket errors and dropped notices.
+        /// Returns the driver's counters: socket errors and dropped notices. This is a low-level call:
+        /// monitor [`metrics`](Self::metrics) instead.
         #[must_use]
         pub fn driver_stats(&self) -> $crate::udp::DriverStats {
             self.shared.stats()
@@ -326,7 +327,8 @@ macro_rules! handle_methods {
             self.shared.lock().unwritten_slots()
         }
 
-        /// Returns a consistent snapshot of the node's phase, address and member count.
+        /// Returns a consistent snapshot of the node's phase, address and member count. This is a low-level
+        /// call: a probe should use [`readiness`](Self::readiness).
         #[must_use]
         pub fn status(&self) -> $crate::udp::Status {
             $crate::udp::Status::of(&self.shared.lock())

@@ -9,12 +9,11 @@ macro_rules! leader_methods {
         $crate::leader_methods!(@leader);
         $crate::leader_methods!(@locks);
         $crate::leader_methods!(@candidacy);
+        $crate::leader_methods!(@superseded);
     };
-    (@leader) => {
-        /// Changes the roster, which lists the cluster's nodes and which of them vote. Returns the new roster
-        /// version.
-        ///
-        /// The change replicates to all members.
+    (@superseded) => {
+        /// Changes the roster, and returns its new version. **Use
+        /// [`Admin::change_roster`](crate::Admin::change_roster) instead**, which works on any member.
         ///
         /// With lease elections, a change of the voters blocks until a majority of the next voters has
         /// responded, so that an undetected crash cannot end the quorum. That takes about one round trip, and
@@ -22,8 +21,8 @@ macro_rules! leader_methods {
         /// a majority to store the change, but succeeds either way. Only [`admin`](Self::admin) reports that
         /// outcome as unknown.
         ///
-        /// On Tokio, prefer the async `change_roster_checked`. Unless the node has a dedicated thread, this
-        /// method cannot block there, and relies on the failure detector alone.
+        /// On Tokio without a dedicated thread, this method cannot block, and
+        /// relies on the failure detector alone.
         ///
         /// # Errors
         ///
@@ -35,7 +34,8 @@ macro_rules! leader_methods {
         ) -> Result<$crate::core::quorum::RosterVersion, $crate::core::Rejected> {
             self.shared.change_roster(change)
         }
-
+    };
+    (@leader) => {
         /// Explains why a command was rejected, using member names. If only the leader can run the command,
         /// the explanation names the leader.
         #[must_use]

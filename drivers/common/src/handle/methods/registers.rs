@@ -8,6 +8,20 @@
 #[doc(hidden)]
 #[macro_export]
 macro_rules! register_methods {
+    (@superseded $($async:tt $await:tt)?) => {
+        /// Makes the registers serve again after a majority of their replicas is permanently lost.
+        /// **Acknowledged writes may be lost.** Make sure first that the lost replicas never run again.
+        ///
+        /// **Use [`Admin::recover_registers`](crate::Admin::recover_registers) instead**, which works on any member.
+        ///
+        /// # Errors
+        ///
+        /// Fails if this member is not the leader, a voter does not respond, `source` has no copy, or the
+        /// registers work without a recovery.
+        pub $($async)? fn recover(&self, source: Recovery) -> Result<(), RegisterError> {
+            wait(self.client.start_recovery(source))$(.$await)?.map(drop)
+        }
+    };
     ($($async:tt $await:tt)?) => {
         /// Returns a handle whose requests fail once the registers have recorded a higher token of the same
         /// lock. Each request records its token, so even a read stops all earlier holders from writing.
@@ -204,17 +218,6 @@ macro_rules! register_methods {
             let Some(probe) = self.client.start_probe() else { return self.client.state_after_probe(None) };
             let result = wait_timeout(probe, $crate::udp::REGISTER_PROBE_TIMEOUT)$(.$await)?;
             self.client.state_after_probe(result.as_ref())
-        }
-
-        /// Makes the registers serve again after a majority of their replicas is permanently lost.
-        /// **Acknowledged writes may be lost.** Make sure first that the lost replicas never run again.
-        ///
-        /// # Errors
-        ///
-        /// Fails if this member is not the leader, a voter does not respond, `source` has no copy, or the
-        /// registers work without a recovery.
-        pub $($async)? fn recover(&self, source: Recovery) -> Result<(), RegisterError> {
-            wait(self.client.start_recovery(source))$(.$await)?.map(drop)
         }
 
         $($async)? fn write(&self, request: RegisterRequest) -> Result<Version, RegisterError> {
