@@ -1,7 +1,5 @@
 //! The coordination layer: exclusion and linearizable state, which need a majority of the voters.
 
-#[doc(alias("etcdctl", "operator"))]
-pub mod admin;
 #[doc(alias("failover", "split brain", "fencing token"))]
 pub mod election;
 #[doc(alias("fencing token", "mutex"))]

@@ -12,16 +12,16 @@ use core::time::Duration;
 use crate::api::action::{Action, MemberChange, Notice};
 use crate::api::boot::{Boot, Phase};
 use crate::api::command::{Answer, Command};
+use crate::api::config::{Config, ExtendedConfig};
+use crate::api::error::Rejected;
 use crate::api::event::Event;
 use crate::api::stats::Stats;
 use crate::base::id::{Incarnation, MemberState, NodeId, Slot};
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
-use crate::config::{Config, ExtendedConfig};
-use crate::context::{Ctx, Signals};
-use crate::error::Rejected;
-use crate::link::{Link, Outbox};
 use crate::node::Node;
+use crate::transport::context::{Ctx, Signals};
+use crate::transport::link::{Link, Outbox};
 use crate::wire::{Kind, describe};
 
 /// The number of events between two checks of a node's invariants. A check scans the whole node, which would
@@ -473,7 +473,7 @@ pub(crate) fn with_ctx<R>(now: Time, call: impl FnOnce(&mut Ctx<'_>) -> R) -> (R
         extended: &ExtendedConfig::default(),
         now,
         config: &config,
-        roots: [0; crate::reconcile::TABLES],
+        roots: [0; crate::transport::reconcile::TABLES],
         kv: crate::wire::KvSummary::Absent,
         out: &mut out,
         stats: &mut stats,

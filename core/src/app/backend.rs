@@ -10,8 +10,8 @@ use super::ids::Port;
 use super::random::Random;
 use crate::api::action::Notice;
 use crate::api::command::{Answer, Command};
+use crate::api::error::Rejected;
 use crate::base::time::Time;
-use crate::error::Rejected;
 use crate::node::Node;
 
 /// The node of a context. A backend may take it during a command, because a driver must own the node that it steps.

@@ -13,13 +13,13 @@ use super::ids::{Index, Port};
 use super::random::Random;
 use crate::api::action::Notice;
 use crate::api::command::{Answer, Broadcast, Command, Write};
+use crate::api::error::Rejected;
 use crate::base::id::{MessageId, NodeId, Version};
 use crate::base::time::Time;
-use crate::error::Rejected;
+use crate::coordination::registers::{Fence, RegisterRequest, RequestId};
+use crate::coordination::requests::{self, RequestReply, ShardRequest, TakenRequest};
+use crate::coordination::shards::ShardSet;
 use crate::node::Node;
-use crate::registers::{Fence, RegisterRequest, RequestId};
-use crate::requests::{self, RequestReply, ShardRequest, TakenRequest};
-use crate::shards::ShardSet;
 
 /// Gives an application callback access to its node, its disk, random numbers, the network and the timeline.
 pub struct Context<'a> {

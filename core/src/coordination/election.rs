@@ -46,6 +46,8 @@ use serde::{Deserialize, Serialize};
 use crate::api::action::Notice;
 use crate::api::boot::{Boot, PLAUSIBLE_ROUND_END, Phase, plausible_clock};
 use crate::api::command::Answer;
+use crate::api::config::{Config, ElectionConfig, ElectionMode};
+use crate::api::error::{ConfigError, Rejected};
 use crate::api::life::Life;
 use crate::api::roster_ref::RosterRef;
 use crate::base::deadlines::{Deadlines, soonest};
@@ -53,11 +55,9 @@ use crate::base::id::{NodeId, Slot, hash64};
 use crate::base::limits::LOCK_TOKENS;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::{Time, WallClock, nanos};
-use crate::config::{Config, ElectionConfig, ElectionMode};
-use crate::context::{Ctx, Signal};
-use crate::error::{ConfigError, Rejected};
-use crate::quorum::{LocalRoster, QuorumState, RosterVersion, Rosters};
-use crate::swim::{Attempt, Peers};
+use crate::membership::quorum::{LocalRoster, QuorumState, RosterVersion, Rosters};
+use crate::membership::swim::{Attempt, Peers};
+use crate::transport::context::{Ctx, Signal};
 use crate::wire::Candidacy;
 use acceptor::Acceptor;
 use ballot::Ballot;
@@ -73,7 +73,7 @@ use summary::{Inherited, Promises, SummaryPublisher, SummaryStore};
 use term::Term;
 use voting::IncomingRequest;
 
-pub use crate::status::{Leadership, StartupWait, WaitReason};
+pub use crate::api::status::{Leadership, StartupWait, WaitReason};
 pub use read::View;
 
 /// A received round number may exceed the highest known round by at most this amount (rule A3).

@@ -42,22 +42,22 @@ use serde::{Deserialize, Serialize};
 use crate::api::action::Notice;
 use crate::api::boot::Boot;
 use crate::api::command::Answer;
+use crate::api::config::Config;
+use crate::api::error::{Field, Rejected};
 use crate::base::deadlines::{Deadlines, soonest};
 use crate::base::id::NodeId;
 use crate::base::limits::{KEY_BYTES_MAX, LOCKS_MAX};
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
-use crate::config::Config;
-use crate::context::Ctx;
-use crate::error::{Field, Rejected};
-use crate::reconcile::Peer;
-use crate::swim::{Attempt, Peers};
+use crate::membership::swim::{Attempt, Peers};
+use crate::transport::context::Ctx;
+use crate::transport::reconcile::Peer;
 use crate::wire::{self, Lock, LockEntries, LockEntry, LockOp, LockSummary, LockTerms, Put as _};
 use client::{LockRequest, ResponseOutcome, Urgency};
 use succession::UnclaimedGrants;
 use table::{LockTable, Requester};
 
-pub use crate::status::{LockLine, LockState};
+pub use crate::api::status::{LockLine, LockState};
 pub use read::View;
 
 /// Returns the grace period of a lock with this time to live (TTL): a third of the TTL.

@@ -34,14 +34,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::boot::Phase;
 use crate::api::command::{Answer, Write};
+use crate::api::error::{Field, Rejected};
 use crate::base::limits::{NAME_BYTES_MAX, SHARD_SETS_MAX, SHARDS_IN_ALL_MAX, SHARDS_MAX};
 use crate::base::time::Time;
-use crate::context::Ctx;
-use crate::error::{Field, Rejected};
-use crate::locks::Locks;
-use crate::quorum::Quorum;
-use crate::store::Store;
-use crate::swim::Membership;
+use crate::coordination::locks::Locks;
+use crate::data::store::Store;
+use crate::membership::quorum::Quorum;
+use crate::membership::swim::Membership;
+use crate::transport::context::Ctx;
 use set::OpenSet;
 
 pub use crate::api::shard_set::{ShardChange, ShardSet, ShardsState};

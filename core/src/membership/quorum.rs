@@ -31,23 +31,23 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::action::Notice;
 use crate::api::boot::{Boot, Phase};
+use crate::api::error::ConfigError;
 use crate::base::deadlines::{Deadlines, soonest};
 use crate::base::id::NodeId;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
-use crate::context::Ctx;
-use crate::error::ConfigError;
-use crate::reconcile::Peer;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::Ctx;
+use crate::transport::reconcile::Peer;
 use crate::wire;
 use bootstrap::Bootstrap;
 use watch::TrackedNode;
 
 pub use crate::api::roster::{Roster, RosterChange, RosterVersion, Rule, Seat};
-pub use crate::api::voters::Voters;
 #[doc(hidden)]
-pub use crate::status::QuorumState as Standing;
-pub use crate::status::{NodeStatus, QuorumState, Reason, Tally};
+pub use crate::api::status::QuorumState as Standing;
+pub use crate::api::status::{NodeStatus, QuorumState, Reason, Tally};
+pub use crate::api::voters::Voters;
 pub use bootstrap::FirstRoster;
 pub use read::{Listed, View};
 pub(crate) use rosters::{Evidence, LocalRoster, RegisterReplicas, Rosters, Unfitness};

@@ -8,20 +8,23 @@ use std::{format, vec};
 use serde::Deserialize;
 use serde::de::value::{Error, StrDeserializer};
 
-use crate::admin::{AdminOp, AdminRequest};
-use crate::lan::{Lan, addr};
-use crate::limits::{
+use crate::api::action::{Action, Notice};
+use crate::api::command::{Admission, Broadcast, Command, Query, Write};
+use crate::api::config::{Config, ElectionMode};
+use crate::api::discovery::Discovery;
+use crate::api::event::Event;
+use crate::api::reply::Reply;
+use crate::base::id::{MessageId, NodeId};
+use crate::base::limits::{
     KEY_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, QUERY_BYTES_MAX, QUERY_TIME_MAX, SEEDS_MAX, TAG_BYTES_MAX,
     WRITE_BYTES_MAX, ZONE_BYTES_MAX,
 };
-use crate::quorum::{NodeStatus, Roster, RosterChange, Seat, Voters};
-use crate::registers::{Fence, Recovery, RegisterRequest};
-use crate::requests::{RequestId, RequestReply, ShardRequest};
-use crate::shards::ShardSet;
-use crate::{
-    Action, Admission, Broadcast, Command, Config, Discovery, ElectionMode, Event, MessageId, NodeId, Notice,
-    Query, Reply, Write,
-};
+use crate::coordination::registers::{Fence, Recovery, RegisterRequest};
+use crate::coordination::requests::{RequestId, RequestReply, ShardRequest};
+use crate::coordination::shards::ShardSet;
+use crate::lan::{Lan, addr};
+use crate::membership::quorum::{NodeStatus, Roster, RosterChange, Seat, Voters};
+use crate::node::subsystems::admin::{AdminOp, AdminRequest};
 
 /// The size of each kind of argument.
 #[derive(Clone, Copy, Debug)]
@@ -255,7 +258,7 @@ fn every_command_belongs_to_a_layer() {
     let (lan, query) = cluster();
     for command in commands(ORDINARY_SIZES, query) {
         let actions = lan.nodes[&1].clone().handle(Event::Command(command.clone()), lan.now);
-        let is_unrouted = actions.contains(&Action::Answer(Err(crate::Rejected::MissingLayer)));
+        let is_unrouted = actions.contains(&Action::Answer(Err(crate::api::error::Rejected::MissingLayer)));
         assert!(!is_unrouted, "no layer handles {}", variant(&command));
     }
 }

@@ -2,12 +2,12 @@
 
 use alloc::string::String;
 
-use crate::admin::AdminError;
+use crate::api::error::Rejected;
 use crate::api::request::RequestId;
-use crate::error::Rejected;
+use crate::coordination::registers::{RegisterError, RegisterState};
 use crate::node::Node;
-use crate::registers::{RegisterError, RegisterState};
-use crate::subsystems::Explainer;
+use crate::node::subsystems::Explainer;
+use crate::node::subsystems::admin::AdminError;
 
 impl Node {
     const fn explainer(&self) -> Explainer<'_> {

@@ -3,11 +3,18 @@
 use core::time::Duration;
 use std::vec::Vec;
 
-use crate::admin::{AdminOp, AdminRequest};
+use crate::api::boot::Phase;
+use crate::api::command::{Broadcast, Command, Write};
+use crate::api::config::{Config, ElectionMode, ExtendedConfig};
+use crate::api::error::{ConfigError, Rejected};
+use crate::base::id::{NodeId, Slot};
+use crate::base::time::Time;
 use crate::lan::{Lan, addr, boot};
-use crate::quorum::{NodeStatus, QuorumState, Roster, RosterChange, Seat};
-use crate::{Broadcast, Command, Config, ConfigError, ElectionMode, ExtendedConfig, Layers, Node, NodeId};
-use crate::{Phase, Readiness, Rejected, Slot, Time, Write};
+use crate::membership::quorum::{NodeStatus, QuorumState, Roster, RosterChange, Seat};
+use crate::node::Node;
+use crate::node::readiness::Readiness;
+use crate::node::subsystems::Layers;
+use crate::node::subsystems::admin::{AdminOp, AdminRequest};
 
 /// Starts one member for each choice. The full ones hold elections.
 fn cluster(choices: &[Layers]) -> Lan {

@@ -4,12 +4,18 @@ use std::collections::BTreeMap;
 use std::string::String;
 use std::vec::Vec;
 
-use crate::lan::{Lan, addr, boot};
-use crate::limits::{
+use crate::api::boot::Boot;
+use crate::api::command::{Command, Query};
+use crate::api::config::Config;
+use crate::api::error::{ConfigError, Field, Rejected};
+use crate::base::id::NodeId;
+use crate::base::limits::{
     CLUSTER_BYTES_MAX, META_BYTES_MAX, MTU_MAX, MTU_MIN, NAME_BYTES_MAX, PINGS_MAX, QUERY_NAME_BYTES_MAX,
     SEEDS_MAX, TAGS_BYTES_MAX, ZONE_BYTES_MAX,
 };
-use crate::{Boot, Command, Config, ConfigError, Field, Node, NodeId, Query, Rejected, Time};
+use crate::base::time::Time;
+use crate::lan::{Lan, addr, boot};
+use crate::node::Node;
 
 fn error_of(boot: Boot, config: Config) -> Option<ConfigError> {
     Node::new(boot, config, Time::ZERO).err()

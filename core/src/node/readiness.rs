@@ -7,7 +7,7 @@ use crate::base::time::Time;
 use crate::node::Node;
 use crate::wire::Capability;
 
-pub use crate::subsystems::Readiness;
+pub use crate::node::subsystems::Readiness;
 
 /// A member counts as lagging once it has been catching up for this long.
 const LAGGING_AFTER: Duration = Duration::from_secs(10);

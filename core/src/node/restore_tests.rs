@@ -3,8 +3,13 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
+use crate::api::boot::Boot;
+use crate::api::config::Config;
+use crate::api::error::ConfigError;
+use crate::base::id::{Incarnation, NodeId, Slot, virtual_addr};
+use crate::base::time::Time;
+use crate::node::Node;
 use crate::wire::{KvChanges, KvItem, KvPurpose, KvState, KvWriter, Part, Put as _, SegmentWriter};
-use crate::{Boot, Config, ConfigError, Incarnation, Node, NodeId, Slot, Time, virtual_addr};
 
 /// Returns the slot that `Node::new` refuses, if any.
 fn refused(restored: Vec<(Slot, Vec<u8>)>) -> Option<Slot> {

@@ -4,10 +4,10 @@ use std::{format, vec};
 
 use crate::api::action::Notice;
 use crate::api::command::{Broadcast, Command, Write};
+use crate::api::config::{Config, ElectionMode};
 use crate::base::id::NodeId;
-use crate::config::{Config, ElectionMode};
 use crate::lan::{Lan, boot};
-use crate::quorum::{Roster, RosterChange, Seat};
+use crate::membership::quorum::{Roster, RosterChange, Seat};
 use crate::wire::Kind;
 
 /// The UDP payload of an IPv6 packet of 1,280 bytes.

@@ -207,7 +207,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[(
             RETRY,
             "if self.send_via_intermediary(tag, bcx) { AckCount::default() } else { AckCount::missing(to) }",
-            "AckCount::one(crate::broadcast::queue::member_hash(to))",
+            "AckCount::one(crate::data::broadcast::queue::member_hash(to))",
         )],
         by: By::Sweep,
     },

@@ -8,7 +8,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-copy-of-a-process-looks-like-a-replay",
         checks: &["CM2", "CM6"],
         patches: &[(
-            "core/src/base/link/seal/replay.rs",
+            "core/src/transport/link/seal/replay.rs",
             "if incarnation > self.incarnation && sequence",
             "if false && incarnation > self.incarnation && sequence",
         )],

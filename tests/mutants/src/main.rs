@@ -177,7 +177,7 @@ const MUTANTS: &[Mutant] = &[
         name: "datagrams-above-the-mtu",
         checks: &["CM9"],
         patches: &[(
-            "core/src/base/link/writer.rs",
+            "core/src/transport/link/writer.rs",
             "let end = start + usize::from(mtu) -",
             "let end = start + 2 * usize::from(mtu) -",
         )],
@@ -188,7 +188,7 @@ const MUTANTS: &[Mutant] = &[
         checks: &["CM10"],
         patches: &[
             (
-                "core/src/base/wire/envelope.rs",
+                "core/src/wire/envelope.rs",
                 "if cluster.is_some_and(|cluster| header.cluster != cluster) {",
                 "if cluster == Some(1) {",
             ),

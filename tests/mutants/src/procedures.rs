@@ -37,7 +37,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "an-unstored-roster-is-acknowledged",
         checks: &["CQ5"],
         patches: &[(
-            "core/src/node/subsystems/admin.rs",
+            "core/src/node/subsystems/admin/jobs.rs",
             "rosters.is_committed(version, self.upper.get().lease(cx), self.membership.peers())",
             "true",
         )],

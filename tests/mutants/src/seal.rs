@@ -2,8 +2,8 @@
 
 use super::{By, Mutant};
 
-const CIPHER: &str = "core/src/base/api/keyring/cipher.rs";
-const SEAL: &str = "core/src/base/link/seal.rs";
+const CIPHER: &str = "core/src/api/keyring/cipher.rs";
+const SEAL: &str = "core/src/transport/link/seal.rs";
 const SUBSYSTEMS: &str = "core/src/node/subsystems/sealed.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
@@ -37,7 +37,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-datagram-may-come-again-for-ten-seconds",
         checks: &["CF5"],
         patches: &[(
-            "core/src/base/link/seal/replay.rs",
+            "core/src/transport/link/seal/replay.rs",
             "|| sequence > oldest && self.tags.iter().all(|tags| tags.get(&tag).is_none())",
             "|| sequence > oldest",
         )],

@@ -6,11 +6,11 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::api::boot::Boot;
+use crate::api::error::ConfigError;
 use crate::base::id::Slot;
 use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::nanos;
-use crate::context::Ctx;
-use crate::error::ConfigError;
+use crate::transport::context::Ctx;
 
 /// A restored ballot must be below this bound, which leaves room for later rounds (rule A3). Rounds start
 /// above the epoch, so the bound is well above the greatest epoch, 2⁶³.

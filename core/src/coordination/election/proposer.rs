@@ -16,10 +16,10 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use super::acceptor::{Vote, VoteRequest};
+use crate::api::config::LEASE_RENEWALS;
 use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
-use crate::config::LEASE_RENEWALS;
 use crate::wire::Step;
 
 /// The maximum number of requests that wait for votes. With backoff, this many retries span most of a lease.

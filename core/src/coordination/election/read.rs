@@ -3,11 +3,11 @@
 use core::time::Duration;
 
 use super::{Election, Leadership, OtherCandidates};
+use crate::api::config::{Config, ElectionMode};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::config::{Config, ElectionMode};
-use crate::quorum::QuorumState;
-use crate::swim::Membership;
+use crate::membership::quorum::QuorumState;
+use crate::membership::swim::Membership;
 
 /// A read-only view of the election, returned by [`Node::election`](crate::Node::election).
 #[derive(Clone, Copy, Debug)]

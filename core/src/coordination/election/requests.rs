@@ -13,9 +13,9 @@ use super::voting::{IncomingRequest, with_trailer};
 use super::{Election, Timer};
 use crate::base::id::NodeId;
 use crate::base::time::{Time, nanos};
-use crate::context::{Ctx, Signal};
-use crate::reconcile::Peer;
-use crate::swim::{Attempt, Peers};
+use crate::membership::swim::{Attempt, Peers};
+use crate::transport::context::{Ctx, Signal};
+use crate::transport::reconcile::Peer;
 use crate::wire::{Election as ElectionMessage, LeaseAsk, LeaseTrailer, LockSummary, Step};
 
 /// The immutable content of a request. All transmissions of a request must be identical, because a vote does

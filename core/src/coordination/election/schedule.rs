@@ -13,8 +13,8 @@ use super::proposer::Stage;
 use super::{Election, OtherCandidates, Timer};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::context::Ctx;
-use crate::swim::{Attempt, Peers};
+use crate::membership::swim::{Attempt, Peers};
+use crate::transport::context::Ctx;
 use crate::wire::Step;
 
 /// How long a failed leader ranks below the other candidates, in lease durations.

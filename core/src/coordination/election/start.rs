@@ -11,12 +11,12 @@ use super::saved::{Proof, SavedState, SavedVotes};
 use super::summary::Promises;
 use crate::api::action::Notice;
 use crate::api::boot::Boot;
+use crate::api::config::{Config, ElectionMode};
+use crate::api::status::{StartupWait, WaitReason};
 use crate::base::id::Slot;
 use crate::base::time::{Time, nanos};
-use crate::config::{Config, ElectionMode};
-use crate::context::Ctx;
-use crate::status::{StartupWait, WaitReason};
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::Ctx;
 use crate::wire::LockSummary;
 
 /// How long a sole voter's saved summary stays valid, in lease durations. A replacement process that runs

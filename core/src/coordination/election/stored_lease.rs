@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use super::Election;
 use crate::api::boot::Boot;
+use crate::api::config::{ElectionConfig, ElectionMode};
+use crate::api::error::ConfigError;
 use crate::base::id::{NodeId, Slot};
 use crate::base::time::nanos;
-use crate::config::{ElectionConfig, ElectionMode};
-use crate::context::{Ctx, SmallSlot};
-use crate::error::ConfigError;
-use crate::reconcile::Peer;
-use crate::swim::{Attempt, Peers};
+use crate::membership::swim::{Attempt, Peers};
+use crate::transport::context::{Ctx, SmallSlot};
+use crate::transport::reconcile::Peer;
 use crate::wire::{Reader, TrialVote};
 
 /// How many former leases a voter abstains after a reduction. A lease that it has granted lasts for one, and a lock

@@ -9,13 +9,13 @@ use std::vec::Vec;
 use super::Leadership;
 use crate::api::action::Notice;
 use crate::api::command::Command;
+use crate::api::config::{Config, ElectionMode};
+use crate::api::error::Rejected;
 use crate::api::event::Event;
 use crate::base::id::{NodeId, Slot};
-use crate::config::{Config, ElectionMode};
-use crate::context::Ctx;
-use crate::error::Rejected;
 use crate::lan::{Lan, boot, with_ctx};
-use crate::quorum::{Roster, RosterChange, Seat};
+use crate::membership::quorum::{Roster, RosterChange, Seat};
+use crate::transport::context::Ctx;
 use crate::wire::Kind;
 
 fn config(mode: ElectionMode) -> Config {
@@ -48,7 +48,7 @@ fn lease_cluster(n: u64, config: &Config) -> Lan {
 impl Lan {
     /// Returns the id and the token of each node that leads.
     fn leaders(&self) -> Vec<(u64, u64)> {
-        let token = |(id, node): (&u64, &crate::Node)| Some((*id, node.election().token(self.now)?));
+        let token = |(id, node): (&u64, &crate::node::Node)| Some((*id, node.election().token(self.now)?));
         self.nodes.iter().filter_map(token).collect()
     }
 
@@ -319,7 +319,7 @@ fn bully_without_a_quorum_withdraws_its_candidacy() {
 
     lan.set_broken_links((1..=3).flat_map(|id| [(id, 4), (id, 5)]));
     lan.run(40_000);
-    assert_eq!(lan.member_state(4, 5), Some(crate::MemberState::Alive));
+    assert_eq!(lan.member_state(4, 5), Some(crate::base::id::MemberState::Alive));
     assert_eq!(higher_candidates(&lan), 0);
 }
 

@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 use super::acceptor::{GrantTimes, Owner, Vote, VoteRequest};
 use super::proposer::Stage;
 use super::{Election, ballot};
+use crate::api::config::ElectionMode;
 use crate::base::id::{NodeId, Slot};
 use crate::base::time::Time;
-use crate::config::ElectionMode;
-use crate::context::Ctx;
-use crate::reconcile::Peer;
-use crate::swim::{Attempt, Peers};
+use crate::membership::swim::{Attempt, Peers};
+use crate::transport::context::Ctx;
+use crate::transport::reconcile::Peer;
 use crate::wire::{
     Capability, Election as ElectionMessage, LeaseAsk, LeaseTrailer, LeaseVote, Message, Step,
 };

@@ -12,9 +12,9 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::stop_grace;
+use crate::api::config::ElectionConfig;
+use crate::api::status::{StartupWait, WaitReason};
 use crate::base::time::Time;
-use crate::config::ElectionConfig;
-use crate::status::{StartupWait, WaitReason};
 use crate::wire::{Counter, LockSummary};
 
 /// The maximum time for which the leader reserves a lock, in lease durations.

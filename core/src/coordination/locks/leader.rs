@@ -8,12 +8,12 @@ use super::counters::Reservation;
 use super::table::{QueueEntry, Requester};
 use super::{Batches, Locks, Timer};
 use crate::api::action::Notice;
+use crate::api::status::StartupWait;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::context::{Ctx, Signal};
-use crate::reconcile::Peer;
-use crate::status::StartupWait;
-use crate::swim::{Attempt, Peers};
+use crate::membership::swim::{Attempt, Peers};
+use crate::transport::context::{Ctx, Signal};
+use crate::transport::reconcile::Peer;
 use crate::wire::{Lock, LockEntries, LockEntry, LockOp, LockSummary, LockTerms};
 
 /// The delay before the lock table is scanned for locks that have become grantable. After a failover many

@@ -12,8 +12,8 @@ use super::succession::UnclaimedGrants;
 use super::{LockState, Locks, Timer, stop_grace};
 use crate::api::register::Fence;
 use crate::base::time::Time;
-use crate::context::Ctx;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::Ctx;
 
 impl Locks {
     /// Starts to release all locks. Returns whether the leave must wait until they are released.

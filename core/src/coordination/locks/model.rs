@@ -19,10 +19,10 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 use super::client::{LockRequest, ResponseOutcome};
 use super::counters::Reservation;
 use super::table::{LockTable, Requester};
+use crate::api::config::ElectionConfig;
 use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
-use crate::config::ElectionConfig;
 use crate::wire::{LockEntry, LockOp, LockSummary};
 
 const LEASE: Duration = Duration::from_secs(12);
@@ -31,7 +31,7 @@ const LONG_TTL: Duration = Duration::from_secs(36);
 const SHORT_TTL: Duration = Duration::from_secs(9);
 
 static SETTINGS: LazyLock<ElectionConfig> =
-    LazyLock::new(|| ElectionConfig { lease: LEASE, ..crate::Config::lan("model").election });
+    LazyLock::new(|| ElectionConfig { lease: LEASE, ..crate::api::config::Config::lan("model").election });
 
 /// A process that uses one lock name, and may hold that lock initially.
 #[derive(Clone, Copy, Debug)]

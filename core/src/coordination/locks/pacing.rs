@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Batches, Locks, Timer};
 use crate::base::time::Time;
-use crate::context::Ctx;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::Ctx;
 
 /// The maximum number of datagrams in flight while the leader responds slowly.
 const WINDOW_SLOW: usize = 2;

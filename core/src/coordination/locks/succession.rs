@@ -13,9 +13,9 @@ use super::client::LockRequest;
 use super::table::Requester;
 use super::{Batches, Locks, Timer};
 use crate::base::time::Time;
-use crate::context::Ctx;
-use crate::reconcile::Peer;
-use crate::swim::{Attempt, Peers};
+use crate::membership::swim::{Attempt, Peers};
+use crate::transport::context::Ctx;
+use crate::transport::reconcile::Peer;
 use crate::wire::{Lock, LockEntries, LockOp, LockSummary, LockTerms};
 
 /// The first repetition of a grant follows the end of the lease by this fraction of a lease.

@@ -11,17 +11,17 @@ use std::vec::Vec;
 use super::counters::Reservation;
 use super::table::{LockTable, Requester};
 use super::{LockLine, LockState};
-use crate::Node;
 use crate::api::action::Notice;
 use crate::api::command::Command;
+use crate::api::config::{Config, ElectionMode};
+use crate::api::error::Rejected;
 use crate::api::event::Event;
 use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
-use crate::config::{Config, ElectionMode};
-use crate::error::Rejected;
 use crate::lan::{Lan, addr, boot};
-use crate::quorum::{Roster, RosterChange, Seat};
+use crate::membership::quorum::{Roster, RosterChange, Seat};
+use crate::node::Node;
 use crate::wire::{Kind, LockEntry, LockOp, LockSummary};
 
 fn lease_config() -> Config {

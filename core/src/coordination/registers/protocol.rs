@@ -10,9 +10,9 @@ use super::replica::Replica;
 use super::sessions::ClientId;
 use super::transfer::Uploads;
 use crate::api::boot::PLAUSIBLE_ROUND_END;
+use crate::api::error::Rejected;
 use crate::api::register::RegisterState;
 use crate::base::id::{NodeId, Slot};
-use crate::error::Rejected;
 
 /// How far one message can raise the highest plausible ballot round.
 const ROUND_JUMP_MAX: u64 = 1 << 32;

@@ -271,7 +271,7 @@ pub(super) fn decode_entries(bytes: &[u8]) -> Option<Vec<Entry>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::registers::message::Ballot;
+    use crate::coordination::registers::message::Ballot;
 
     impl Table {
         /// Returns this table after one entry for each change, all in the term `round`.

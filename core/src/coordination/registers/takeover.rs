@@ -9,11 +9,11 @@ use super::lineage::{Finding, Lineage, find_latest};
 use super::message::{Process, ReplicaSet, Stamp, Status};
 use super::quorum::{Quorum, count_responses};
 use super::rounds::Rounds;
+use crate::api::error::Rejected;
 use crate::api::register::{Recovery, RegisterState};
 use crate::api::register_use::RegisterUse;
 use crate::base::id::NodeId;
 use crate::base::limits::REPLICAS_MAX;
-use crate::error::Rejected;
 
 /// The table that a new leader continues.
 #[derive(Clone, Debug, Serialize, Deserialize)]

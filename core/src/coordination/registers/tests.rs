@@ -19,9 +19,13 @@ use std::string::String;
 use std::vec::Vec;
 
 use super::{RegisterError, RegisterRequest, RegisterResponse, RegisterState, RequestId};
+use crate::api::action::Notice;
+use crate::api::command::{Answer, Command};
+use crate::api::config::{Config, ElectionMode};
+use crate::base::id::{NodeId, Slot, Version};
 use crate::lan::{Lan, addr};
-use crate::quorum::{Roster, RosterChange, Seat};
-use crate::{Answer, Command, Config, ElectionMode, Node, NodeId, Notice, Slot, Version};
+use crate::membership::quorum::{Roster, RosterChange, Seat};
+use crate::node::Node;
 
 type RegisterResult = Result<RegisterResponse, RegisterError>;
 

@@ -5,12 +5,12 @@ use alloc::vec::Vec;
 
 use super::message::truncate;
 use crate::api::admin::{AdminError, AdminOp, AdminResponse, RegisterReport};
+use crate::api::error::{DecodeError, Rejected};
 use crate::api::register::{History, Recovery, ReplicaStatus};
 use crate::api::request::RequestFailure;
 use crate::api::roster::{Roster, RosterChange, RosterVersion};
+use crate::api::status::Tally;
 use crate::base::id::{NodeId, Version};
-use crate::error::{DecodeError, Rejected};
-use crate::status::Tally;
 use crate::wire::{Put as _, Reader};
 
 /// The longest explanation. A refusal must fit a query, in case it passes through a member of release 0.1.4.

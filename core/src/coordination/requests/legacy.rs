@@ -21,9 +21,9 @@ use crate::api::request::RequestId;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::{QUERIES_MAX, QUERY_BYTES_MAX, QUERY_TIME_MAX};
 use crate::base::time::Time;
-use crate::context::Ctx;
-use crate::query::{Queries, REQUEST_QUERY};
-use crate::swim::Peers;
+use crate::data::query::{Queries, REQUEST_QUERY};
+use crate::membership::swim::Peers;
+use crate::transport::context::Ctx;
 use crate::wire::Capability;
 
 /// The maximum length of a key and its payload together. The rest of a query has room for any set's name.

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::locks;
-use crate::shards::{self, Shards};
+use crate::coordination::locks;
+use crate::coordination::shards::{self, Shards};
 
 /// The set that an administrative request names. No shard set can have this name.
 pub(super) const ADMIN_SET: &str = "";

@@ -12,12 +12,18 @@ use std::vec::Vec;
 
 use super::channel::FLUSH_FRAMES_MAX;
 use super::{RequestFailure, RequestId, RequestReply, ShardRequest, TakenRequest};
+use crate::api::action::Notice;
+use crate::api::command::{Answer, Command};
+use crate::api::config::{Config, ElectionMode};
+use crate::api::error::Rejected;
+use crate::api::event::Event;
+use crate::base::id::NodeId;
+use crate::base::limits::{QUERY_TIME_MAX, REQUEST_BYTES_MAX};
+use crate::coordination::shards::{ShardChange, ShardSet};
 use crate::lan::{Lan, addr, boot};
-use crate::limits::{QUERY_TIME_MAX, REQUEST_BYTES_MAX};
-use crate::quorum::Voters;
-use crate::shards::{ShardChange, ShardSet};
+use crate::membership::quorum::Voters;
+use crate::node::Node;
 use crate::wire::Kind;
-use crate::{Answer, Command, Config, ElectionMode, Event, Node, NodeId, Notice, Rejected};
 
 const SET: &str = "orders";
 /// The only voter. It owns no shard.
@@ -202,7 +208,7 @@ fn large_window_is_sent_in_several_events() {
 
     let now = cluster.lan.now;
     let sender = cluster.lan.nodes.get_mut(&SENDER).expect("the sender runs");
-    let mut out = crate::Outbox::new();
+    let mut out = crate::transport::link::Outbox::new();
     sender.handle_into(Event::Tick, now, &mut out);
 
     let frames = out.datagrams().filter(|(to, _)| *to == addr(OWNER)).count();

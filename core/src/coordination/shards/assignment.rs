@@ -7,7 +7,7 @@ use core::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 
 use crate::base::id::{NodeId, hash64};
-use crate::placement::mix;
+use crate::membership::placement::mix;
 
 /// The version of the assignment algorithm that all live participants of a set support (rule H9). The results
 /// of an existing version must never change.
@@ -124,7 +124,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::Placement;
+    use crate::membership::placement::Placement;
 
     fn members(weights: &[u16]) -> Vec<Candidate> {
         let member = |(id, &weight)| Candidate { id: NodeId(id), weight, is_backing_off: false };

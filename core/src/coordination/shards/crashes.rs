@@ -13,7 +13,7 @@ use super::extension::{CRASHES_MAX, Crash};
 use super::record::Record;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::swim::Membership;
+use crate::membership::swim::Membership;
 
 /// A process that was live and had a non-zero weight when the shard set was last evaluated.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -6,7 +6,8 @@ use super::set::{OpenSet, Shard};
 use super::{ShardSet, Shards, ShardsState, record};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::{locks, placement};
+use crate::coordination::locks;
+use crate::membership::placement;
 
 /// A read-only view of an open shard set, returned by [`Node::shards`](crate::Node::shards).
 #[derive(Clone, Copy, Debug)]

@@ -19,8 +19,8 @@ use crate::api::action::Member;
 use crate::api::register::Fence;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::limits::SHARDS_MAX;
-use crate::store::Maps;
-use crate::swim::Membership;
+use crate::data::store::Maps;
+use crate::membership::swim::Membership;
 
 /// The format version. Records with a different version are ignored.
 const FORMAT: u8 = 1;
@@ -82,7 +82,7 @@ impl Participant {
     /// Returns the shard of a key, according to this member's number of shards.
     #[must_use]
     pub fn shard_of(&self, key: impl AsRef<[u8]>) -> u16 {
-        crate::placement::shard_of(key.as_ref(), self.count)
+        crate::membership::placement::shard_of(key.as_ref(), self.count)
     }
 
     fn encode(&self, boot: u64) -> Vec<u8> {

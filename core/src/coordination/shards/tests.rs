@@ -7,10 +7,15 @@ use std::collections::BTreeMap;
 use std::vec::Vec;
 
 use super::{ShardChange, ShardSet, ShardsState};
+use crate::api::action::Notice;
+use crate::api::command::{Command, Write};
+use crate::api::config::{Config, ElectionMode};
+use crate::api::error::{Field, Rejected};
+use crate::base::id::NodeId;
 use crate::lan::{Lan, addr, boot};
-use crate::quorum::Voters;
+use crate::membership::quorum::Voters;
+use crate::node::Node;
 use crate::wire::Kind;
-use crate::{Command, Config, ElectionMode, Field, Node, NodeId, Notice, Rejected, Write};
 
 const SET: &str = "orders";
 
@@ -296,7 +301,7 @@ fn leave_meets_its_deadline_if_no_shard_is_released() {
     lan.run(200);
     assert_eq!(lan.shares().len(), 3);
     lan.run(400);
-    assert_eq!(lan.nodes[&4].phase(), crate::Phase::Left);
+    assert_eq!(lan.nodes[&4].phase(), crate::api::boot::Phase::Left);
 }
 
 // Rule B28.
@@ -305,7 +310,7 @@ fn member_that_leaves_permanently_gives_up_its_vote_and_shards() {
     let mut lan = cluster(&set());
     lan.command(2, Command::LeavePermanently { within: Duration::from_secs(60) });
     assert_eq!(lan.run_workers(15_000), 3);
-    assert_eq!(lan.nodes[&2].phase(), crate::Phase::Left);
+    assert_eq!(lan.nodes[&2].phase(), crate::api::boot::Phase::Left);
     assert!(!lan.nodes[&2].quorum().votes(NodeId(2)));
 }
 

@@ -6,13 +6,13 @@ use super::log::cache::{Handle, NewMessage};
 use super::log::{Event, InsertResult};
 use super::{Broadcast, Received, Timer, relay, repair};
 use crate::api::action::Notice;
+use crate::api::config::{FirstPhase, PersistSeen};
+use crate::api::error::Misbehavior;
 use crate::base::id::{Incarnation, MemberState, MessageId, NodeId, Slot};
 use crate::base::limits::FRAGMENT_BYTES;
-use crate::config::{FirstPhase, PersistSeen};
-use crate::context::{Ctx, Signal};
-use crate::error::Misbehavior;
-use crate::reconcile::Peer;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::{Ctx, Signal};
+use crate::transport::reconcile::Peer;
 use crate::wire::{Accused, AckCount, Content, ForwardTask, Fragment, Item, Payload, Progress, Publish, Run};
 
 /// The fan-out for forwarding a pushed message if this node is not configured for `FirstPhase::Push`.

@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use crate::config::Config;
+use crate::api::config::Config;
 
 /// How long an incomplete message is kept without progress.
 pub(super) const RETENTION: Duration = Duration::from_secs(30);

@@ -8,13 +8,13 @@ use super::log::cache::NewMessage;
 use super::queue::Transmission;
 use crate::api::action::Action;
 use crate::api::command::{Broadcast, Command, Write};
+use crate::api::config::Config;
+use crate::api::error::{ConfigError, Field, Rejected};
 use crate::api::event::Event;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::{
     ERRANDS_MAX, FRAGMENT_BYTES, FRAGMENTS_MAX, MISSING_MAX, QUEUE_MAX, TOPIC_BYTES_MAX,
 };
-use crate::config::Config;
-use crate::error::{ConfigError, Field, Rejected};
 use crate::lan::{Lan, addr, with_ctx};
 use crate::wire::{
     self, AckCount, Content, ForwardTask, Gossip, Header, Item, Message, Progress, Publish, RingArc,

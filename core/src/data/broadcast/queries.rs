@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Broadcast;
 use crate::api::command;
+use crate::api::error::Rejected;
 use crate::base::id::MessageId;
-use crate::context::Ctx;
-use crate::error::Rejected;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::Ctx;
 use crate::wire::{Item, QUERY_TOPIC};
 
 /// The queries delivered during this call, each with its age and payload.

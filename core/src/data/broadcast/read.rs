@@ -6,10 +6,10 @@ use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use super::Broadcast;
+use crate::api::config::Config;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::{ERRANDS_MAX, QUEUE_MAX, RANGES_MAX, REASSEMBLIES_MAX};
 use crate::base::time::Time;
-use crate::config::Config;
 
 /// This node's broadcasts whose [first phase](crate::broadcast::FirstPhase) (the initial send) has not
 /// completed.

@@ -1,7 +1,7 @@
 //! The members from which the data layer can expect a response (rule G9).
 
 use crate::base::id::NodeId;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
 use crate::wire::Capability;
 
 impl Peers<'_> {

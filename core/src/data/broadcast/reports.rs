@@ -17,7 +17,7 @@ use super::{BroadcastCtx, Timer};
 use crate::api::action::{Notice, Reached};
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
-use crate::context::Ctx;
+use crate::transport::context::Ctx;
 use crate::wire::{AckCount, Payload, RingArc};
 
 /// The maximum number of members that are polled individually in one round.

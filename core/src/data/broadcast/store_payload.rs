@@ -9,8 +9,8 @@ use super::log::cache::NewMessage;
 use super::{Broadcast, RepairSource};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::context::Ctx;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::Ctx;
 use crate::wire::{Payload, Reconcile, StoreWrite, encode_item};
 
 /// Encoded entries of a member map or of the KV store, to be sent through the broadcast relay.

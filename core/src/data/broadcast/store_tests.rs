@@ -5,8 +5,8 @@ use std::vec;
 
 use crate::api::action::Notice;
 use crate::api::command::{Broadcast, Command, Write};
+use crate::api::config::Config;
 use crate::base::id::NodeId;
-use crate::config::Config;
 use crate::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 

@@ -10,12 +10,12 @@ use super::entry::{Entry, State, TIMESTAMP_END};
 use super::table::id_of;
 use super::{Kv, Timer};
 use crate::api::boot::Boot;
+use crate::api::config::Config;
+use crate::api::error::ConfigError;
 use crate::base::id::Slot;
 use crate::base::key::Key;
 use crate::base::time::Time;
-use crate::config::Config;
-use crate::context::Ctx;
-use crate::error::ConfigError;
+use crate::transport::context::Ctx;
 use crate::wire::{KvChanges, KvEntries, KvItem, KvPurpose, KvWriter};
 
 /// The maximum size of [`Slot::KvLatest`]. A table up to this size is always written whole.

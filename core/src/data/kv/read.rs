@@ -12,7 +12,7 @@ use crate::api::command::Expect;
 use crate::base::id::Version;
 use crate::base::key::Key;
 use crate::base::time::Time;
-use crate::swim::Membership;
+use crate::membership::swim::Membership;
 
 /// A read-only view of the KV store, returned by [`Node::kv`](crate::Node::kv). Deleted and expired keys are
 /// omitted.

@@ -9,8 +9,8 @@ use super::table::Table;
 use super::withheld::Audience;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::link::DatagramWriter;
-use crate::reconcile::{self, PushResult};
+use crate::transport::link::DatagramWriter;
+use crate::transport::reconcile::{self, PushResult};
 
 /// The minimum size of an encoded entry without its key and value.
 const HEADER_BYTES_MIN: usize = 4;

@@ -12,9 +12,9 @@ use crate::base::id::NodeId;
 use crate::base::key::Key;
 use crate::base::limits::FRAGMENT_BYTES;
 use crate::base::time::Time;
-use crate::broadcast::{DeliveryProgress, StorePayload, WritePacer};
-use crate::context::Ctx;
-use crate::swim::Peers;
+use crate::data::broadcast::{DeliveryProgress, StorePayload, WritePacer};
+use crate::membership::swim::Peers;
+use crate::transport::context::Ctx;
 use crate::wire::{KvPurpose, KvWriter, StoreWrite};
 
 /// The maximum sizes of a payload of new writes and of a repair. A single entry may exceed them.

@@ -11,7 +11,7 @@ use super::tombstones::{RebalanceStep, Tombstones};
 use crate::base::id::{NodeId, hash64};
 use crate::base::key::Key;
 use crate::base::time::Time;
-use crate::reconcile::position;
+use crate::transport::reconcile::position;
 
 /// A member accepts up to this multiple of the quota from peers, because the two sides of a partition can
 /// together exceed the quota.

@@ -13,15 +13,15 @@ use super::table::{ExpiryResult, MergeResult, Table};
 use super::{Cursor, Resync};
 use crate::api::action::Notice;
 use crate::api::command::{Answer, Command, Expect, Write};
+use crate::api::config::Config;
+use crate::api::error::{Field, Rejected};
 use crate::api::event::Event;
 use crate::base::id::{Slot, Version};
 use crate::base::key::Key;
 use crate::base::limits::KEY_BYTES_MAX;
 use crate::base::time::Time;
-use crate::config::Config;
-use crate::error::{Field, Rejected};
 use crate::lan::{Lan, boot};
-use crate::readiness::Readiness;
+use crate::node::readiness::Readiness;
 use crate::wire::{Kind, KvItem, KvState};
 
 /// One second in nanoseconds, which is added to give a restarted member a higher epoch.
@@ -232,7 +232,7 @@ fn adding_a_peer_restarts_the_initial_sync_of_a_lone_member() {
     let mut lan = Lan::with(1, &config());
     lan.start(boot(2, 1), &config());
     lan.nodes.remove(&2);
-    let node = crate::Node::new(boot(3, 1), config(), lan.now).expect("the configuration is valid");
+    let node = crate::node::Node::new(boot(3, 1), config(), lan.now).expect("the configuration is valid");
     lan.nodes.insert(3, node);
     lan.command(3, Command::Join { seeds: Vec::new() });
     lan.run(15_000);
@@ -278,7 +278,7 @@ fn lone_member_contacted_just_before_timeout_still_syncs() {
 #[test]
 fn member_that_expects_peers_is_not_ready_while_alone() {
     let mut lan = Lan::with(0, &config());
-    let node = crate::Node::new(boot(1, 1), config(), lan.now).expect("the configuration is valid");
+    let node = crate::node::Node::new(boot(1, 1), config(), lan.now).expect("the configuration is valid");
     lan.nodes.insert(1, node);
     lan.command(1, Command::ExpectMembers { within: Duration::MAX });
     lan.command(1, Command::Join { seeds: Vec::new() });
@@ -289,7 +289,7 @@ fn member_that_expects_peers_is_not_ready_while_alone() {
     assert_eq!(readiness(&lan), Readiness::MetNobody);
     assert_eq!(lan.refused(1, default()), Rejected::Incomplete);
     lan.kv(1, [Write::put("plain", "a")]);
-    lan.command(1, Command::Broadcast(crate::Broadcast::new("", "to nobody")));
+    lan.command(1, Command::Broadcast(crate::api::command::Broadcast::new("", "to nobody")));
 
     // DNS finally reports that there are no other members.
     lan.command(1, Command::ExpectMembers { within: Duration::from_secs(10) });
@@ -325,7 +325,7 @@ fn initial_sync_transfers_many_recent_writes_efficiently() {
 fn initial_sync_with_legacy_peers_waits_for_anti_entropy() {
     let mut lan = Lan::with(0, &config());
     for id in 1..=2 {
-        let node = crate::Node::new(boot(id, 1), config(), lan.now)
+        let node = crate::node::Node::new(boot(id, 1), config(), lan.now)
             .expect("the configuration is valid")
             .without_recent_keys();
         lan.nodes.insert(id, node);
@@ -384,14 +384,14 @@ fn leaving_member_hands_over_unreplicated_keys() {
     lan.run(3);
 
     lan.command(1, leave());
-    assert_eq!(lan.nodes[&1].phase(), crate::Phase::Leaving);
+    assert_eq!(lan.nodes[&1].phase(), crate::api::boot::Phase::Leaving);
     lan.run(3);
     lan.dropped_kinds.clear();
     let late = Command::Kv(Vec::from([Write::put("k", "b")]));
     assert_eq!(lan.refused(1, late), Rejected::Leaving);
 
     lan.run(1_500);
-    assert_eq!(lan.nodes[&1].phase(), crate::Phase::Left);
+    assert_eq!(lan.nodes[&1].phase(), crate::api::boot::Phase::Left);
     assert!(lan.all_have("k", Some("a")), "{:?}", lan.values("k"));
     assert!(!lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::KvNotHandedOver { .. })));
 }
@@ -406,7 +406,10 @@ fn only_the_last_member_to_leave_reports_a_failed_key_handover() {
         lan.command(id, leave());
     }
     lan.run(1_000);
-    assert!(lan.nodes.values().all(|node| node.phase() == crate::Phase::Left), "no leave times out");
+    assert!(
+        lan.nodes.values().all(|node| node.phase() == crate::api::boot::Phase::Left),
+        "no leave times out"
+    );
     let notices =
         lan.notices.iter().filter(|(_, notice)| matches!(notice, Notice::KvNotHandedOver { keys: 1 }));
     assert_eq!(notices.map(|(id, _)| *id).collect::<Vec<_>>(), [3]);
@@ -526,7 +529,7 @@ fn resurrected_value_is_reported() {
 fn writes_are_relayed_by_members_that_have_no_kv_store() {
     let mut lan = Lan::with(1, &config());
     for id in 2..=4 {
-        let node = crate::Node::new(boot(id, 1), config(), lan.now)
+        let node = crate::node::Node::new(boot(id, 1), config(), lan.now)
             .expect("the configuration is valid")
             .without_kv();
         lan.nodes.insert(id, node);

@@ -11,8 +11,8 @@ use super::entry::Entry;
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
 use crate::base::key::Key;
-use crate::context::Ctx;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::Ctx;
 
 /// Selects the entries that a peer may receive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

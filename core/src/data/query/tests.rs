@@ -8,13 +8,13 @@ use core::time::Duration;
 
 use crate::api::action::Notice;
 use crate::api::command::{Answer, Command, Query};
+use crate::api::config::Config;
+use crate::api::error::{Field, Rejected};
 use crate::api::event::Event;
 use crate::api::reply::Reply;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::{QUERIES_MAX, QUERY_BYTES_MAX};
 use crate::base::time::Time;
-use crate::config::Config;
-use crate::error::{Field, Rejected};
 use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
 use crate::wire::{self, Header, Kind, Message, Response, ResponseBody, cluster_tag, compose};

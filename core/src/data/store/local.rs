@@ -11,14 +11,14 @@ use super::map::Map;
 use super::replica::Replica;
 use super::{Store, TIMESTAMP_END, Timer};
 use crate::api::command::{Answer, Unchanged, Write};
+use crate::api::error::Rejected;
 use crate::base::id::{Slot, Version};
 use crate::base::key::{ENTRY_BYTES, Key};
 use crate::base::limits::{KEY_BYTES_MAX, WRITE_BYTES_MAX};
 use crate::base::time::Time;
-use crate::broadcast::{DeliveryProgress, StorePayload, WritePacer};
-use crate::context::Ctx;
-use crate::error::Rejected;
-use crate::swim::Peers;
+use crate::data::broadcast::{DeliveryProgress, StorePayload, WritePacer};
+use crate::membership::swim::Peers;
+use crate::transport::context::Ctx;
 use crate::wire::{Segment, StoreWrite};
 
 /// The target size of one batch of new writes (a segment) that is sent to all members.

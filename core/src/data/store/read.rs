@@ -14,8 +14,8 @@ use super::replica::Replica;
 use crate::base::changes::{Cursor, Resync};
 use crate::base::id::{MemberState, NodeId, Version};
 use crate::base::time::Time;
-use crate::quorum::{NodeStatus, Quorum};
-use crate::swim::Membership;
+use crate::membership::quorum::{NodeStatus, Quorum};
+use crate::membership::swim::Membership;
 
 /// A read-only view of all member maps, returned by [`Node::store`](crate::Node::store).
 ///

@@ -11,11 +11,11 @@ use super::replica::{ApplyResult, Replica};
 use super::{Change, Cursor, Resync};
 use crate::api::action::Notice;
 use crate::api::command::{Answer, Command, Expect, Write};
+use crate::api::config::Config;
+use crate::api::error::{Field, Rejected};
 use crate::api::event::Event;
 use crate::base::id::{MemberState, NodeId, Slot, Version};
 use crate::base::time::Time;
-use crate::config::Config;
-use crate::error::{Field, Rejected};
 use crate::lan::{Lan, addr, boot};
 use crate::wire::{
     Content, ForwardTask, Header, Item, Kind, Message, Part, Publish, Segment, SegmentWriter, StoreWrite,

@@ -18,13 +18,13 @@ use super::entries::Entry;
 use super::map::Map;
 use super::replica::{ApplyResult, Replica};
 use super::{Store, Timer};
+use crate::api::error::Misbehavior;
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
 use crate::base::key::Key;
-use crate::broadcast::StorePayload;
-use crate::context::Ctx;
-use crate::error::Misbehavior;
-use crate::swim::Peers;
+use crate::data::broadcast::StorePayload;
+use crate::membership::swim::Peers;
+use crate::transport::context::Ctx;
 use crate::wire::{Position, Pull, Segment, StoreWrite};
 
 /// The number of owners that are asked in each probe interval. Each completed response causes another request.

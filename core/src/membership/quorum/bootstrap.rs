@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{Evidence, Quorum, Roster, RosterChange, Timer, View, Voters};
 use crate::api::command::Answer;
+use crate::api::config::{Config, ElectionMode};
+use crate::api::error::Rejected;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::config::{Config, ElectionMode};
-use crate::context::{Ctx, Signal};
-use crate::error::Rejected;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::{Ctx, Signal};
 use crate::wire::Capability;
 
 /// A node creates the roster after it has been the first running voter for this many probe intervals. The

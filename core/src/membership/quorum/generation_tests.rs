@@ -9,10 +9,10 @@ use super::tests::voters;
 use super::{QuorumState, Reason, Roster, RosterChange, RosterVersion, Tally};
 use crate::api::action::Notice;
 use crate::api::command::{Command, Write};
+use crate::api::config::Config;
+use crate::api::error::Rejected;
 use crate::api::life::{Life, Lives};
 use crate::base::id::{NodeId, Slot};
-use crate::config::Config;
-use crate::error::Rejected;
 use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
 use crate::wire::{HeldRoster, Kind, Message, Swim};
@@ -53,7 +53,7 @@ impl Lan {
     }
 
     fn restart(&mut self, id: u64, epoch: u64, restored: Slots) {
-        self.start(crate::Boot { restored, ..boot(id, epoch) }, &config());
+        self.start(crate::api::boot::Boot { restored, ..boot(id, epoch) }, &config());
     }
 
     fn version(&self, id: u64) -> RosterVersion {
@@ -343,15 +343,16 @@ fn generation_is_persisted_before_roster() {
 
 #[test]
 fn roster_change_is_persisted_on_immediate_stop() {
-    let mut node = Node::new(boot(1, 1), config(), crate::Time::ZERO).expect("a valid configuration");
+    let mut node =
+        Node::new(boot(1, 1), config(), crate::base::time::Time::ZERO).expect("a valid configuration");
     let mut stored = Vec::new();
     let leave = Command::Leave { within: core::time::Duration::ZERO };
     let set = Command::ChangeRoster(RosterChange::Replace(voters([1])));
 
     for command in [Command::Join { seeds: Vec::new() }, set, leave] {
         // No write is ever confirmed.
-        for action in node.handle(crate::Event::Command(command), crate::Time::ZERO) {
-            if let crate::Action::Store { slot, .. } = action {
+        for action in node.handle(crate::api::event::Event::Command(command), crate::base::time::Time::ZERO) {
+            if let crate::api::action::Action::Store { slot, .. } = action {
                 stored.push(slot);
             }
         }
@@ -409,7 +410,7 @@ fn generation_is_learned_even_if_a_legacy_member_supplies_the_roster() {
 fn node_from_another_cluster_cannot_become_a_voter_in_lease_mode() {
     let disk = cluster(2, &voters([1, 2]), 3).disk(2);
     let mut config = config();
-    config.election.mode = crate::config::ElectionMode::Lease;
+    config.election.mode = crate::api::config::ElectionMode::Lease;
     let mut lan = Lan::with(2, &config);
     lan.run(4_000);
     lan.command(1, Command::ChangeRoster(RosterChange::Replace(voters([1]))));
@@ -417,7 +418,7 @@ fn node_from_another_cluster_cannot_become_a_voter_in_lease_mode() {
 
     lan.nodes.remove(&2);
     lan.dropped_kinds.push(Kind::RosterPart);
-    lan.start(crate::Boot { restored: disk, ..boot(2, 9) }, &config);
+    lan.start(crate::api::boot::Boot { restored: disk, ..boot(2, 9) }, &config);
     lan.run(20_000);
     let change = || Command::ChangeRoster(RosterChange::Replace(voters([1, 2])));
     assert_eq!(lan.refused(1, change()), Rejected::OtherRoster(NodeId(2)));

@@ -8,7 +8,7 @@ use crate::api::boot::Phase;
 use crate::api::life::Life;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::swim::Membership;
+use crate::membership::swim::Membership;
 
 /// A read-only view of the roster and the quorum state, returned by [`Node::quorum`](crate::Node::quorum).
 #[derive(Clone, Copy, Debug)]

@@ -10,10 +10,10 @@ use proptest::prelude::*;
 use super::{NodeStatus, QuorumState, Reason, Roster, RosterChange, RosterVersion, Rule, Seat, Tally};
 use crate::api::action::Notice;
 use crate::api::command::{Answer, Command};
+use crate::api::config::Config;
+use crate::api::error::{Field, Rejected};
 use crate::base::id::{MemberState, NodeId, Slot};
 use crate::base::time::Time;
-use crate::config::Config;
-use crate::error::{Field, Rejected};
 use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
 use QuorumState::{NotInQuorum, SuspectNotInQuorum, Up};
@@ -157,7 +157,7 @@ fn voters_of_active_domains_form_quorum() {
             for other in down {
                 lan.event(
                     *id,
-                    crate::Event::Command(Command::SetStatus {
+                    crate::api::event::Event::Command(Command::SetStatus {
                         id: NodeId(*other),
                         status: NodeStatus::Down,
                     }),
@@ -289,7 +289,7 @@ fn node_restarted_in_inactive_domain_goes_dormant_after_joining() {
 
     let (_, _, _, bytes) =
         lan.stored.iter().rfind(|(_, slot, ..)| *slot == Slot::Roster).expect("the slot was written").clone();
-    let boot = crate::Boot { restored: std::vec![(Slot::Roster, bytes)], ..boot(3, 9) };
+    let boot = crate::api::boot::Boot { restored: std::vec![(Slot::Roster, bytes)], ..boot(3, 9) };
     lan.start(boot, &Config::lan("test"));
     lan.run(5_000);
 
@@ -327,14 +327,18 @@ fn forged_join_does_not_reactivate_dormant_node() {
 
     let mut outsider =
         Node::new(boot(99, 5), Config::lan("test"), Time::ZERO).expect("a valid configuration");
-    outsider
-        .handle(crate::Event::Command(Command::ChangeRoster(RosterChange::Replace(voters([7])))), Time::ZERO);
-    outsider
-        .handle(crate::Event::Command(Command::ChangeRoster(RosterChange::Replace(voters([8])))), Time::ZERO);
+    outsider.handle(
+        crate::api::event::Event::Command(Command::ChangeRoster(RosterChange::Replace(voters([7])))),
+        Time::ZERO,
+    );
+    outsider.handle(
+        crate::api::event::Event::Command(Command::ChangeRoster(RosterChange::Replace(voters([8])))),
+        Time::ZERO,
+    );
     let join = Command::Join { seeds: std::vec![addr(2)] };
-    for action in outsider.handle(crate::Event::Command(join), Time::ZERO) {
-        if let crate::Action::Send { bytes, .. } = action {
-            lan.event(2, crate::Event::Datagram { from: addr(99), bytes: &bytes });
+    for action in outsider.handle(crate::api::event::Event::Command(join), Time::ZERO) {
+        if let crate::api::action::Action::Send { bytes, .. } = action {
+            lan.event(2, crate::api::event::Event::Datagram { from: addr(99), bytes: &bytes });
         }
     }
 
@@ -401,7 +405,7 @@ fn roster_responses_are_rate_limited() {
 
     let before = lan.nodes[&1].stats().bytes_sent;
     for _ in 0..5 {
-        lan.event(1, crate::Event::Datagram { from: addr(2), bytes: &bytes });
+        lan.event(1, crate::api::event::Event::Datagram { from: addr(2), bytes: &bytes });
     }
     let sent = lan.nodes[&1].stats().bytes_sent - before;
     assert!(sent < 80_000, "{sent}");
@@ -446,10 +450,10 @@ fn roster_commands_are_answered_while_the_node_is_not_running() {
     assert_eq!((node.quorum().quorum_state(), node.quorum().reason()), (NotInQuorum, Reason::NotRunning));
 
     let mut submit = |command| {
-        let actions = node.handle(crate::Event::Command(command), Time::ZERO);
-        let answer = actions
-            .into_iter()
-            .find_map(|action| if let crate::Action::Answer(answer) = action { Some(answer) } else { None });
+        let actions = node.handle(crate::api::event::Event::Command(command), Time::ZERO);
+        let answer = actions.into_iter().find_map(|action| {
+            if let crate::api::action::Action::Answer(answer) = action { Some(answer) } else { None }
+        });
         node.check();
         (answer.expect("a command is answered"), node.quorum().quorum_state())
     };

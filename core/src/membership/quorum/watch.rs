@@ -12,10 +12,10 @@ use super::{NodeStatus, Quorum, QuorumState, Roster, Rosters, Rule, Timer};
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
+use crate::api::error::Rejected;
 use crate::base::id::{MemberState, NodeId};
-use crate::context::{Ctx, Signal};
-use crate::error::Rejected;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::{Ctx, Signal};
 
 /// The maximum number of nodes that are pinged to check whether a domain is reachable.
 const DOMAIN_PINGS_MAX: usize = 8;

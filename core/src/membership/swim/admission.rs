@@ -11,10 +11,10 @@ use super::{Members, Timer};
 use crate::api::action::{MemberChange, Notice};
 use crate::api::boot::Phase;
 use crate::api::command::{Admission, Answer};
+use crate::api::config::AdmissionPolicy;
+use crate::api::error::Rejected;
 use crate::base::id::{MemberState, NodeId};
-use crate::config::AdmissionPolicy;
-use crate::context::{Ctx, Signal};
-use crate::error::Rejected;
+use crate::transport::context::{Ctx, Signal};
 
 impl Members {
     /// Notifies the application and the other subsystems of a member's change from the state `before`.

@@ -14,11 +14,11 @@ use super::updates::accusation_of;
 use super::{Members, Membership, Timer, send};
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
+use crate::api::error::{Field, Rejected};
 use crate::base::id::{MemberState, NodeId, is_reachable};
 use crate::base::limits::{META_BYTES_MAX, TAGS_BYTES_MAX};
 use crate::base::tags::{self, TagError};
-use crate::context::{Ctx, Signal};
-use crate::error::{Field, Rejected};
+use crate::transport::context::{Ctx, Signal};
 use crate::wire::Candidacy;
 
 /// How long the local record names an ended predecessor, in lease durations. No lock is reserved for longer.

@@ -14,8 +14,8 @@ pub(super) mod suspicion;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::config::Config;
 use crate::base::time::Time;
-use crate::config::Config;
 use health::Health;
 use probe::Prober;
 

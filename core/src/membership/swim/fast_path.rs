@@ -9,8 +9,8 @@ use core::net::SocketAddr;
 
 use super::{Membership, Source};
 use crate::api::boot::Phase;
-use crate::context::Ctx;
-use crate::reconcile::MEMBERS;
+use crate::transport::context::Ctx;
+use crate::transport::reconcile::MEMBERS;
 use crate::wire::{Ack, Header, LoneProbe, Trust};
 
 impl Membership {

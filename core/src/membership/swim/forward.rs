@@ -10,8 +10,8 @@ use super::Peers;
 use super::table::Entry;
 use crate::base::id::NodeId;
 use crate::base::rng::Rng;
-use crate::context::{Ctx, ReturnPath};
-use crate::reconcile::Peer;
+use crate::transport::context::{Ctx, ReturnPath};
+use crate::transport::reconcile::Peer;
 use crate::wire::{Capability, Forward, Forwarded, Forwarding, Kind, Message, forwardable, nested_envelope};
 
 /// The number of members whose last forwarder is remembered.

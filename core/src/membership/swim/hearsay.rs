@@ -13,7 +13,7 @@ use super::table::Update;
 use super::{Membership, Source};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::context::Ctx;
+use crate::transport::context::Ctx;
 use crate::wire::{Message, Ping, PingReq, Record, Trust};
 
 /// The maximum number of records that wait for a response. Further records are ignored until they are offered

@@ -7,8 +7,8 @@ use super::Members;
 use super::table::Entry;
 use crate::api::keyring::Keyring;
 use crate::base::id::{MemberState, NodeId};
-use crate::context::Ctx;
-use crate::link::Receiver;
+use crate::transport::context::Ctx;
+use crate::transport::link::Receiver;
 use crate::wire::KeyIds;
 
 impl Members {

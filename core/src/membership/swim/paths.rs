@@ -41,7 +41,7 @@ use crate::api::boot::Phase;
 use crate::api::route::Route;
 use crate::base::id::{MemberState, NodeId, is_reachable};
 use crate::base::time::Time;
-use crate::context::Ctx;
+use crate::transport::context::Ctx;
 use crate::wire::{Ack, ENVELOPE_BYTES_MAX, Join, MESSAGE_BYTES, Record, SHORT_ACK_BYTES, Trust};
 
 /// The number of consecutive missed probes after which the application is notified.

@@ -14,6 +14,8 @@ use super::view::view;
 use super::{Members, Membership};
 use crate::api::action::Member;
 use crate::api::boot::Phase;
+use crate::api::config::Config;
+use crate::api::error::Rejected;
 use crate::api::estimate::Estimate;
 use crate::api::life::Life;
 use crate::api::register_use::RegisterUse;
@@ -22,10 +24,8 @@ use crate::base::id::{MemberState, NodeId};
 use crate::base::rng::Rng;
 use crate::base::tags::Tags;
 use crate::base::time::Time;
-use crate::config::Config;
-use crate::context::Ctx;
-use crate::error::Rejected;
-use crate::reconcile::Peer;
+use crate::transport::context::Ctx;
+use crate::transport::reconcile::Peer;
 use crate::wire::{Candidacy, Capability, Founders, Profile, StoreWrite};
 
 /// A link counts as broken, rather than lossy, after this many direct probes in a row have failed.

@@ -4,7 +4,7 @@ use core::net::SocketAddr;
 
 use super::table::Update;
 use crate::base::id::NodeId;
-use crate::reconcile::Peer;
+use crate::transport::reconcile::Peer;
 use crate::wire::{self, Accused, Trust};
 
 /// The sender of a datagram, and its trust level.

@@ -21,11 +21,11 @@ use super::rules::Claim;
 use super::table::{Entry, Stage, Update};
 use super::{Members, Source, Timer};
 use crate::api::action::MemberChange;
+use crate::api::config::Config;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::time::{Time, nanos};
-use crate::config::Config;
-use crate::context::{Ctx, Signal};
-use crate::reconcile::MEMBERS;
+use crate::transport::context::{Ctx, Signal};
+use crate::transport::reconcile::MEMBERS;
 use crate::wire::{Delta, Trust, Verdict};
 
 /// However low `tombstones_max` is, this many tombstones are spread if `members_max` allows as many members.

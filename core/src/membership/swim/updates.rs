@@ -6,11 +6,11 @@ use alloc::collections::BTreeMap;
 use super::detector::suspicion::Suspicion;
 use super::table::{Entry, PackResult, Update};
 use super::{Members, Source, Timer, send};
+use crate::api::config::Config;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::time::Time;
-use crate::config::Config;
-use crate::context::Ctx;
-use crate::link::DatagramFiller;
+use crate::transport::context::Ctx;
+use crate::transport::link::DatagramFiller;
 use crate::wire::{Accused, Verdict};
 
 impl Members {

@@ -7,11 +7,11 @@ use super::rules::{self, Claim, DownEvidence, Outcome, Visibility};
 use super::table::{Entry, RenewResult, Update};
 use super::{IncomingDatagram, Members, Membership, Reply, Source, Timer};
 use crate::api::action::{Member, MemberChange, Notice};
+use crate::api::config::{Config, Hearsay, SHARED_FIELDS};
+use crate::api::error::Misbehavior;
 use crate::base::id::{Incarnation, MemberState, NodeId};
-use crate::config::{Config, Hearsay, SHARED_FIELDS};
-use crate::context::{Ctx, Signal};
-use crate::error::Misbehavior;
-use crate::reconcile::{Fingerprints as _, MEMBERS};
+use crate::transport::context::{Ctx, Signal};
+use crate::transport::reconcile::{Fingerprints as _, MEMBERS};
 use crate::wire::{Alive, Delta, Messages, Record, RecordBuffer, Trust, Verdict};
 
 impl Members {

@@ -9,11 +9,11 @@ use super::table::Entry;
 use super::{Members, Membership, Obituary, Timer};
 use crate::api::action::Member;
 use crate::api::boot::Phase;
+use crate::api::config::Config;
 use crate::base::id::{Incarnation, MemberState, NodeId};
 use crate::base::time::Time;
-use crate::config::Config;
-use crate::context::Ctx;
-use crate::reconcile::{MEMBERS, TABLES};
+use crate::transport::context::Ctx;
+use crate::transport::reconcile::{MEMBERS, TABLES};
 
 impl Members {
     pub(crate) const fn id(&self) -> NodeId {

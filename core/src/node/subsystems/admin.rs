@@ -1,298 +1,153 @@
-//! Runs the administrative requests that reach this node, against the roster and the registers (rule J8).
+//! Administration from any member: roster changes, the stop check, and the status and recovery of the registers.
+//!
+//! [`Command::Administer`](crate::Command::Administer) sends an operation to the member that can run it, as a
+//! [request](crate::requests). It therefore runs at most once (rule J8).
+//!
+//! ```text
+//! Command::Administer ──► procedure ─► request ─► leader, or a named member ─► job ─► roster or registers
+//! Notice::Administered ◄──┘       ▲─── result ◄────────────────────────────────┘
+//! ```
 
-use alloc::string::String;
+mod jobs;
+mod lost_majority;
+mod procedure;
+mod sender;
+mod stop_check;
 
-use super::Subsystems;
-use super::explain::Explainer;
-use crate::admin::{
-    self, AdminError, AdminOp, AdminRequest, AdminResponse, Job, RegisterReport, Stage, Surroundings,
-};
-use crate::api::register::{Recovery, RegisterError, RegisterResponse, RegisterState};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::config::Config;
+use crate::api::error::Rejected;
 use crate::api::request::RequestId;
 use crate::api::roster::{RosterChange, RosterVersion};
 use crate::base::id::NodeId;
-use crate::context::Ctx;
-use crate::error::Rejected;
-use crate::quorum::Evidence;
-use crate::requests::Destination;
+use crate::base::time::Time;
+use crate::coordination::requests::Destination;
+use procedure::{PROCEDURES_MAX, Procedure, State};
 
-/// What a job has achieved in one event.
-enum Progress {
-    Idle,
-    /// The job has changed something, and continues.
-    Continues,
-    Ended(Result<AdminResponse, AdminError>),
-    /// This node does not lead. The operation has had no effect, so its sender may try the next leader.
-    NotLeader,
-    /// The sender no longer waits.
-    Abandoned,
+pub use crate::api::admin::{AdminError, AdminOp, AdminRequest, AdminResponse, RegisterReport};
+
+/// The maximum number of operations that run at a time. Further requests wait in their queue, which refuses
+/// them before their deadlines.
+const JOBS_MAX: usize = 8;
+
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(1);
+
+/// What the sender of a request knows about the cluster.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Surroundings {
+    pub(crate) me: NodeId,
+    /// The leader, if there is one and its release accepts forwarded commands.
+    pub(crate) leader: Option<NodeId>,
+    /// Whether only the leader may change the roster.
+    pub(crate) has_leases: bool,
 }
 
-impl Subsystems {
-    /// Sends a request of a procedure.
-    pub(super) fn submit_admin_request(
+/// Returns where a request runs. Without a usable leader it runs locally, where the refusal explains what is
+/// missing.
+pub(crate) fn destination(request: &AdminRequest, surroundings: Surroundings) -> Destination {
+    let is_forced = matches!(request.op, AdminOp::ChangeRoster(RosterChange::Force(_)));
+    let needs_leader = surroundings.has_leases && !is_forced;
+
+    match (request.member, surroundings.leader) {
+        (Some(member), _) => Destination::Member(member),
+        (None, Some(_)) if needs_leader => Destination::Leader,
+        (None, _) => Destination::Member(surroundings.me),
+    }
+}
+
+/// An operation that this node has taken, and has not answered yet.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Job {
+    pub(crate) id: RequestId,
+    pub(crate) op: AdminOp,
+    pub(crate) destination: Destination,
+    pub(crate) stage: Stage,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    /// The next attempt is due at this time, and follows the previous one by `delay`.
+    Attempt { at: Time, delay: Duration },
+    /// The registers have accepted the recovery.
+    Recovering,
+    /// This node has adopted the roster, and waits for the voters to store it.
+    Committing(RosterVersion),
+}
+
+impl Job {
+    pub(crate) const fn new(id: RequestId, op: AdminOp, destination: Destination, now: Time) -> Self {
+        Self { id, op, destination, stage: Stage::Attempt { at: now, delay: Duration::ZERO } }
+    }
+
+    /// Schedules another attempt if the rejection is temporary and there is time before `expires_at`. Returns
+    /// whether it has.
+    pub(crate) fn retry(
         &mut self,
-        request: &AdminRequest,
-        cx: &Ctx<'_>,
-    ) -> Result<(RequestId, Destination), Rejected> {
-        let me = self.membership.members.id();
-        let peers = self.membership.peers();
-        if let Some(member) = request.member.filter(|member| *member != me) {
-            peers.live_process(member).ok_or(Rejected::UnknownMember(member))?;
-            if !peers.accepts_admin_requests(member) {
-                return Err(Rejected::CannotForward(member));
-            }
+        rejected: &Rejected,
+        expires_at: Time,
+        config: &Config,
+        now: Time,
+    ) -> bool {
+        let Stage::Attempt { delay, .. } = self.stage else { return false };
+
+        // The backoff stops far below half a lease, because the voters' responses expire after that time.
+        let delay = (delay * 2).min(config.election.lease / 16).max(FIRST_RETRY_DELAY);
+        self.stage = Stage::Attempt { at: now + delay, delay };
+        matches!(rejected, Rejected::RosterUnsettled | Rejected::AwaitingVoters) && now + delay < expires_at
+    }
+}
+
+/// The administrative work of one node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Admin {
+    /// The member to which this node's open requests for the leader go.
+    pub(crate) leader: Option<NodeId>,
+    pub(crate) jobs: Vec<Job>,
+    /// The open commands of this node's application.
+    pub(crate) procedures: Vec<Procedure>,
+}
+
+impl Admin {
+    pub(crate) const fn is_idle(&self) -> bool {
+        self.jobs.is_empty() && self.procedures.is_empty()
+    }
+
+    /// Forgets the procedure to which an id belongs. Returns its open request, which the caller must cancel.
+    pub(crate) fn cancel(&mut self, id: RequestId) -> Option<RequestId> {
+        let has_id = |procedure: &Procedure| procedure.id == id || procedure.state == State::Sent(id);
+        let index = self.procedures.iter().position(has_id)?;
+        if let State::Sent(request) = self.procedures.remove(index).state { Some(request) } else { None }
+    }
+
+    pub(crate) fn wait_of(&self, id: RequestId) -> Option<&str> {
+        let procedure = self.procedures.iter().find(|procedure| procedure.id == id)?;
+
+        // A request for a leader that has failed waits in the sender's queue.
+        if procedure.is_for_leader && self.leader.is_none() {
+            return Some(procedure::ELECTION);
         }
-
-        self.follow_admin_leader(cx);
-        let peers = self.membership.peers();
-        let upper = self.upper.get_mut();
-        let leader = upper.admin.leader;
-
-        let has_leases = upper.quorum.rosters.require_leases().is_ok();
-        let destination = admin::destination(request, Surroundings { me, leader, has_leases });
-        let (requests, services) = upper.request_services(peers);
-        Ok((requests.submit_admin(request, destination.clone(), &services, cx)?, destination))
+        procedure.wait.as_ref().map(|wait| wait.reason.as_str())
     }
 
-    fn admin_leader(&self, cx: &Ctx<'_>) -> Option<NodeId> {
-        let peers = self.membership.peers();
-        let (leader, _) = self.upper.get().election.leader(peers, cx)?;
-        let is_usable = leader == self.membership.members.id() || peers.accepts_admin_requests(leader);
-        (is_usable && peers.is_running()).then_some(leader)
+    pub(crate) const fn has_room(&self) -> bool {
+        self.jobs.len() < JOBS_MAX
     }
 
-    /// Routes the requests for the leader to the current one. Returns whether it has changed.
-    fn follow_admin_leader(&mut self, cx: &Ctx<'_>) -> bool {
-        let leader = self.admin_leader(cx);
-        let upper = self.upper.get_mut();
-
-        let has_changed = core::mem::replace(&mut upper.admin.leader, leader) != leader;
-        if has_changed {
-            upper.requests.on_member_changed();
-        }
-        has_changed
+    pub(crate) fn next_wake(&self) -> Option<Time> {
+        let attempt = |job: &Job| if let Stage::Attempt { at, .. } = job.stage { Some(at) } else { None };
+        self.jobs
+            .iter()
+            .filter_map(attempt)
+            .chain(self.procedures.iter().filter_map(Procedure::next_wake))
+            .min()
     }
 
-    /// Takes the waiting requests, and advances the jobs. Returns whether other subsystems may have changed.
-    pub(super) fn follow_admin(&mut self, cx: &mut Ctx<'_>) -> bool {
-        let upper = self.upper.get();
-        if upper.admin.is_idle() && !upper.requests.has_admin_work() {
-            return false;
-        }
-
-        let mut has_changed = self.follow_admin_leader(cx);
-        has_changed |= self.advance_procedures(cx);
-        has_changed |= self.take_admin_requests(cx);
-        for job in core::mem::take(&mut self.upper.get_mut().admin.jobs) {
-            has_changed |= self.advance(job, cx);
-        }
-
-        // The results go out first, because a new roster can make this node dormant.
-        if has_changed {
-            self.follow_requests(cx);
-        }
-        has_changed
-    }
-
-    fn take_admin_requests(&mut self, cx: &Ctx<'_>) -> bool {
-        let upper = self.upper.get_mut();
-        let mut has_tried = false;
-
-        while upper.admin.has_room() && upper.requests.has_waiting_admin_request() {
-            has_tried = true;
-            let (requests, services) = upper.request_services(self.membership.peers());
-            if let Some((id, op, destination)) = requests.take_admin(services.routes, cx) {
-                upper.admin.jobs.push(Job::new(id, op, destination, cx.now));
-            }
-        }
-        has_tried
-    }
-
-    /// Advances a job, and either keeps it or answers it. Returns whether anything has happened.
-    fn advance(&mut self, mut job: Job, cx: &mut Ctx<'_>) -> bool {
-        let progress = match job.stage {
-            Stage::Recovering => self.poll_recovery(cx),
-            _ if self.upper.get().requests.expires_at(job.id).is_none() => Progress::Abandoned,
-            Stage::Committing(version) => self.poll_commit(version, cx),
-            Stage::Attempt { at, .. } if cx.now < at => Progress::Idle,
-            Stage::Attempt { .. } => self.attempt(&mut job, cx),
-        };
-
-        let is_idle = matches!(progress, Progress::Idle);
-        let upper = self.upper.get_mut();
-        match progress {
-            Progress::Idle | Progress::Continues => upper.admin.jobs.push(job),
-            Progress::Ended(result) => upper.requests.answer_admin(job.id, result, cx.now),
-            Progress::NotLeader => upper.requests.hand_back(job.id, cx.now),
-            Progress::Abandoned => {}
-        }
-        !is_idle
-    }
-
-    fn attempt(&mut self, job: &mut Job, cx: &mut Ctx<'_>) -> Progress {
-        if job.destination == Destination::Leader
-            && self.upper.get().election.leads(cx.config, cx.now).is_none()
-        {
-            return Progress::NotLeader;
-        }
-
-        let result = match &job.op {
-            AdminOp::CheckStop(member) => {
-                let verdict = self.judge_stop(*member, cx).map_err(AdminError::Unavailable);
-                return Progress::Ended(verdict.map(|warnings| AdminResponse::SafeToStop { warnings }));
-            }
-            AdminOp::RecoverMajority(survivors) => match self.roster_of_survivors(survivors, cx) {
-                Ok(Some(roster)) => self.change_roster_for_job(RosterChange::Force(roster), cx),
-                Ok(None) => return Progress::Ended(Ok(AdminResponse::Roster(self.quorum_view().version()))),
-                Err(error) => return Progress::Ended(Err(error)),
-            },
-            AdminOp::RegisterStatus => Ok(AdminResponse::Registers(self.register_report(cx))),
-            AdminOp::RecoverRegisters(source) => match self.start_recovery(*source, cx) {
-                Ok(()) => {
-                    job.stage = Stage::Recovering;
-                    return Progress::Continues;
-                }
-                Err(rejected) => Err(rejected),
-            },
-            AdminOp::ChangeRoster(change) => {
-                self.as_own_change(change, job.id).and_then(|change| self.change_roster_for_job(change, cx))
-            }
-            AdminOp::AddVoter(id) if !self.membership.peers().can_vote(*id) => Err(Rejected::MissingLayer),
-            AdminOp::AddVoter(id) => {
-                let change = self.upper.get().quorum.rosters.adding_voter(*id, self.name_if_live(*id));
-                change.and_then(|change| self.change_roster_for_job(change, cx))
-            }
-            AdminOp::RemoveVoter(id) => {
-                let change = self.upper.get().quorum.rosters.removing_voter(*id);
-                change.and_then(|change| self.change_roster_for_job(change, cx))
-            }
-        };
-
-        match result {
-            Ok(AdminResponse::Roster(version)) => {
-                job.stage = Stage::Committing(version);
-                Progress::Continues
-            }
-            Ok(response) => Progress::Ended(Ok(response)),
-            Err(rejected) => self.retry_or_refuse(job, rejected, cx),
-        }
-    }
-
-    fn retry_or_refuse(&self, job: &mut Job, rejected: Rejected, cx: &Ctx<'_>) -> Progress {
-        // The registers delay an added voter until an operator has recovered them. A removal does not depend on that.
-        let needs_recovery =
-            matches!(job.op, AdminOp::AddVoter(_)) && Explainer::new(self, cx).lost_former_voters().is_some();
-        let may_wait = self.membership.peers().is_running() && !needs_recovery;
-
-        let expires_at = self.upper.get().requests.expires_at(job.id).filter(|_| may_wait);
-        if expires_at.is_some_and(|at| job.retry(&rejected, at, cx.config, cx.now)) {
-            return Progress::Continues;
-        }
-        Progress::Ended(Err(self.refusal(rejected, cx)))
-    }
-
-    pub(super) fn refusal(&self, rejected: Rejected, cx: &Ctx<'_>) -> AdminError {
-        let message = Explainer::new(self, cx).rejection(&rejected);
-        AdminError::refused(rejected, message)
-    }
-
-    fn name_if_live(&self, id: NodeId) -> Option<String> {
-        let member = self.membership.members.member(id).filter(|member| member.state.is_live())?;
-        Some(member.name.into_owned())
-    }
-
-    /// Restates a change for this node. A move concerns the request's sender, and not the node that runs it.
-    fn as_own_change(&self, change: &RosterChange, request: RequestId) -> Result<RosterChange, Rejected> {
-        let RosterChange::Move { domain } = change else { return Ok(change.clone()) };
-
-        let id = request.sender;
-        let roster = self.upper.get().quorum.rosters.local.roster.as_ref().ok_or(Rejected::NoRoster)?;
-        let seat = roster.nodes.get(&id).ok_or(Rejected::UnknownMember(id))?;
-        Ok(RosterChange::Add { id, seat: seat.clone().domain(domain) })
-    }
-
-    fn change_roster_for_job(
-        &mut self,
-        change: RosterChange,
-        cx: &mut Ctx<'_>,
-    ) -> Result<AdminResponse, Rejected> {
-        let upper = self.upper.get_mut();
-        upper.quorum.rosters.disk.write_cluster_name(cx);
-        upper.change_roster(change, Evidence::RollCall, self.membership.peers(), cx)?;
-        Ok(AdminResponse::Roster(upper.quorum.rosters.local.roster_ref.version))
-    }
-
-    /// Acknowledges a roster change once it survives a crash of this node (rule E2).
-    fn poll_commit(&self, version: RosterVersion, cx: &Ctx<'_>) -> Progress {
-        let rosters = &self.upper.get().quorum.rosters;
-        if rosters.is_committed(version, self.upper.get().lease(cx), self.membership.peers()) {
-            Progress::Ended(Ok(AdminResponse::Roster(version)))
-        } else if rosters.local.roster_ref.version == version {
-            Progress::Idle
-        } else {
-            Progress::Ended(Err(AdminError::Unknown))
-        }
-    }
-
-    fn start_recovery(&mut self, source: Recovery, cx: &Ctx<'_>) -> Result<(), Rejected> {
-        let upper = self.upper.get_mut();
-        upper.quorum.require_lock_support(self.membership.peers(), cx)?;
-
-        let (registers, services) = upper.register_services(self.membership.peers());
-        registers.recover_for_admin(source, services, cx)
-    }
-
-    fn poll_recovery(&mut self, cx: &Ctx<'_>) -> Progress {
-        let Some(result) = self.upper.get_mut().registers.take_admin_result() else { return Progress::Idle };
-        Progress::Ended(self.recovery_result(result, cx))
-    }
-
-    fn recovery_result(
-        &self,
-        result: Result<RegisterResponse, RegisterError>,
-        cx: &Ctx<'_>,
-    ) -> Result<AdminResponse, AdminError> {
-        let Err(error) = result else {
-            return Ok(AdminResponse::Recovered { keys: self.register_view().keys() });
-        };
-
-        let message = Explainer::new(self, cx).register_error(&error);
-        Err(match error {
-            RegisterError::Rejected(rejected) => AdminError::refused(rejected, message),
-            RegisterError::Unavailable(RegisterState::WaitingFor(_)) => AdminError::Unavailable(
-                message
-                    + "; a recovery needs every voter; only if one is permanently lost, replace it, or run `bruit roster remove`",
-            ),
-            RegisterError::Unavailable(_) => AdminError::Unavailable(message),
-            RegisterError::Conflict { .. } | RegisterError::Fenced { .. } | RegisterError::Unknown => {
-                AdminError::Unknown
-            }
-        })
-    }
-
-    pub(super) fn register_report(&self, cx: &Ctx<'_>) -> RegisterReport {
-        let me = self.membership.members.id();
-        let registers = self.register_view();
-        let explainer = Explainer::new(self, cx);
-
-        // Only this node knows whether its own copy has caught up.
-        let mut replicas = registers.replicas();
-        if let Some(own) = replicas.iter_mut().find(|replica| replica.id == me) {
-            own.is_admitted &= !registers.awaits_admission();
-        }
-
-        let obstacle = registers
-            .state()
-            .filter(|state| !matches!(state, RegisterState::Serving | RegisterState::Unused));
-        let problem =
-            obstacle.map(|state| explainer.register_state(&state)).or_else(|| explainer.histories());
-        RegisterReport {
-            member: me,
-            keys: registers.keys(),
-            replicas,
-            histories: registers.histories(),
-            problem,
-        }
+    pub(crate) fn check(&self) {
+        assert!(self.jobs.len() <= JOBS_MAX, "administrative jobs are bounded");
+        assert!(self.procedures.len() <= PROCEDURES_MAX, "administrative procedures are bounded");
     }
 }

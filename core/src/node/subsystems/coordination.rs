@@ -8,15 +8,15 @@ use super::leave::{Leave, LeaveStep};
 use super::upper::UpperLayers;
 use crate::api::boot::{Boot, Phase};
 use crate::api::command::{Answer, Command};
+use crate::api::config::ElectionMode;
+use crate::api::error::{ConfigError, Rejected};
 use crate::base::id::Slot;
-use crate::config::ElectionMode;
-use crate::context::{Ctx, Signal};
-use crate::error::{ConfigError, Rejected};
-use crate::quorum::{Evidence, RosterChange};
-use crate::reconcile::Peer;
-use crate::requests::Destination;
-use crate::shards::{Services, Shards};
-use crate::swim::Peers;
+use crate::coordination::requests::Destination;
+use crate::coordination::shards::{Services, Shards};
+use crate::membership::quorum::{Evidence, RosterChange};
+use crate::membership::swim::Peers;
+use crate::transport::context::{Ctx, Signal};
+use crate::transport::reconcile::Peer;
 use crate::wire::{self, LeaseTrailer, LockTerms, Message};
 
 impl CoordinationLayer for Present {

@@ -7,17 +7,15 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::Subsystems;
+use crate::api::config::{Config, ElectionMode, ExtendedConfig};
+use crate::api::error::Rejected;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::text::join_names;
 use crate::base::time::Time;
-use crate::config::{Config, ElectionMode, ExtendedConfig};
-use crate::context::Ctx;
-use crate::election::Leadership;
-use crate::error::Rejected;
-use crate::quorum::Unfitness;
-use crate::quorum::{NodeStatus, Reason, RegisterReplicas};
-use crate::registers::{History, View};
-use crate::registers::{RegisterError, RegisterState};
+use crate::coordination::election::Leadership;
+use crate::coordination::registers::{History, RegisterError, RegisterState, View};
+use crate::membership::quorum::{NodeStatus, Reason, RegisterReplicas, Unfitness};
+use crate::transport::context::Ctx;
 
 /// The state from which a message takes its names and its causes.
 #[derive(Clone, Copy, Debug)]

@@ -13,14 +13,14 @@ use super::leave::LeaveStep;
 use super::upper::UpperLayers;
 use crate::api::boot::Boot;
 use crate::api::command::{Answer, Command};
+use crate::api::config::{Config, ElectionMode};
+use crate::api::error::{ConfigError, Rejected};
 use crate::base::id::Slot;
 use crate::base::time::Time;
-use crate::config::{Config, ElectionMode};
-use crate::context::{Ctx, Signal};
-use crate::error::{ConfigError, Rejected};
-use crate::link::{DatagramFiller, Packed};
-use crate::reconcile::{Peer, TABLES};
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::{Ctx, Signal};
+use crate::transport::link::{DatagramFiller, Packed};
+use crate::transport::reconcile::{Peer, TABLES};
 use crate::wire::Message;
 
 /// The layers that a node runs. The linker drops the code of the layers that a program never names.

@@ -17,9 +17,9 @@ use serde::{Deserialize, Serialize};
 use super::Subsystems;
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
+use crate::api::error::Rejected;
 use crate::base::time::Time;
-use crate::context::Ctx;
-use crate::error::Rejected;
+use crate::transport::context::Ctx;
 
 /// The time limit of the ordinary leave that follows the vote removal in a permanent leave.
 const FINAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);

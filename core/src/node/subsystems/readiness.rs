@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use super::Subsystems;
 use crate::api::boot::Phase;
+use crate::api::config::{Config, ElectionMode};
+use crate::api::status::{QuorumState, Reason};
 use crate::base::id::{MemberState, NodeId, Slot};
 use crate::base::limits::OBITUARIES_MAX;
 use crate::base::time::Time;
-use crate::config::{Config, ElectionMode};
-use crate::status::{QuorumState, Reason};
 
 /// The number of probe intervals without traffic that count as isolation if `isolation_periods` is 0.
 const DEFAULT_ISOLATION_PERIODS: u8 = 4;

@@ -5,8 +5,8 @@ use core::net::SocketAddr;
 
 use super::{Subsystems, UpperLayers};
 use crate::api::boot::Phase;
-use crate::config::ElectionMode;
-use crate::context::Ctx;
+use crate::api::config::ElectionMode;
+use crate::transport::context::Ctx;
 use crate::wire::{Capability, Message, Swim};
 
 impl Subsystems {

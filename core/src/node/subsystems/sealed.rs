@@ -6,11 +6,13 @@ use core::net::SocketAddr;
 
 use super::Subsystems;
 use crate::api::command::Answer;
+use crate::api::error::{Field, Rejected};
 use crate::api::keyring::{Keyring, Rotation};
 use crate::base::limits::ENDS_KEYS_AFTER;
-use crate::context::Ctx;
-use crate::error::{Field, Rejected};
-use crate::link::{Freshness, Link, Opened, Outbox, has_key_or_successor, keys_to_retire, missing_key};
+use crate::transport::context::Ctx;
+use crate::transport::link::{
+    Freshness, Link, Opened, Outbox, has_key_or_successor, keys_to_retire, missing_key,
+};
 use crate::wire::{self, KeyIds, NewKey};
 
 /// The number of members to which a new key is sent in each probe interval.

@@ -10,10 +10,10 @@ use smallvec::SmallVec;
 
 use crate::api::action::{Action, Notice};
 use crate::api::command::{Broadcast, Command, Write};
+use crate::api::config::{BroadcastConfig, Config, Order, PersistSeen};
 use crate::api::event::Event;
 use crate::api::stats::Stats;
 use crate::base::id::{Incarnation, MemberState, MessageId, NodeId, Rank, Slot};
-use crate::config::{BroadcastConfig, Config, Order, PersistSeen};
 use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
 use crate::wire::*;

@@ -5,9 +5,9 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::config::{Config, PersistSeen};
 use crate::base::id::Slot;
 use crate::base::time::Time;
-use crate::config::{Config, PersistSeen};
 
 /// A write is overdue if its slot has had no confirmation for this long.
 const OVERDUE_AFTER: Duration = Duration::from_secs(10);

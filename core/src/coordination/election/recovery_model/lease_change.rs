@@ -9,7 +9,7 @@ use std::vec::Vec;
 use stateright::{Model, Property};
 
 use super::is_safe;
-use crate::election::stored_lease::FORMER_LEASES;
+use crate::coordination::election::stored_lease::FORMER_LEASES;
 
 /// The two leases, in ticks.
 const LEASES: [u32; 2] = [1, 3];

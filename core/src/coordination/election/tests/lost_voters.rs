@@ -3,9 +3,15 @@
 use core::time::Duration;
 
 use super::{config, voters};
+use crate::api::command::Command;
+use crate::api::config::{Config, ElectionMode};
+use crate::api::discovery::Discovery;
+use crate::api::error::Rejected;
+use crate::api::event::Event;
+use crate::base::id::NodeId;
 use crate::lan::Lan;
-use crate::quorum::{RosterChange, Voters};
-use crate::{Command, Config, Discovery, ElectionMode, Event, NodeId, Readiness, Rejected};
+use crate::membership::quorum::{RosterChange, Voters};
+use crate::node::readiness::Readiness;
 
 fn durable() -> Config {
     let mut config = config(ElectionMode::Lease);
@@ -196,7 +202,8 @@ fn member_is_not_ready_until_it_reaches_a_named_voter() {
     for id in [1, 4] {
         let mut lan = Lan::new(0);
         lan.confirms_all_writes = true;
-        lan.nodes.insert(id, crate::Node::new(lan.boot_from_disk(id), durable(), lan.now).expect("valid"));
+        lan.nodes
+            .insert(id, crate::node::Node::new(lan.boot_from_disk(id), durable(), lan.now).expect("valid"));
         let named = Voters::with_ids((1..=3).map(|id| (NodeId(id), std::format!("node-{id}"))));
         lan.command(id, Command::NameVoters(named));
         lan.command(id, Command::Discovery(Discovery::Complete));

@@ -3,14 +3,22 @@
 use core::time::Duration;
 
 use super::{config, voters};
-use crate::admin::{AdminError, AdminOp, AdminRequest, AdminResponse};
+use crate::api::action::Notice;
+use crate::api::boot::Boot;
+use crate::api::command::{Command, Write};
+use crate::api::config::{Config, ElectionMode, ExtendedConfig};
+use crate::api::error::Rejected;
+use crate::base::id::{NodeId, Slot};
 use crate::base::limits::WALL_CLOCK_END;
+use crate::base::time::Time;
+use crate::coordination::registers::{RegisterError, RegisterRequest, RegisterResponse};
 use crate::lan::{Lan, addr};
-use crate::quorum::{RosterChange, Voters};
-use crate::registers::{RegisterError, RegisterRequest, RegisterResponse};
+use crate::membership::quorum::{RosterChange, Voters};
+use crate::node::Node;
+use crate::node::readiness::Readiness;
+use crate::node::subsystems::Layers;
+use crate::node::subsystems::admin::{AdminError, AdminOp, AdminRequest, AdminResponse};
 use crate::wire::Kind;
-use crate::{Boot, Command, Config, ElectionMode, ExtendedConfig, Layers, Node, NodeId, Notice};
-use crate::{Readiness, Rejected, Slot, Time, Write};
 
 const FAST_LEASE: Duration = Duration::from_millis(1_250);
 

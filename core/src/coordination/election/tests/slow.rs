@@ -5,11 +5,11 @@ use core::time::Duration;
 use super::{config, voters};
 use crate::api::boot::Boot;
 use crate::api::command::Command;
+use crate::api::config::{Config, ElectionMode};
 use crate::api::event::Event;
 use crate::base::id::Slot;
-use crate::config::{Config, ElectionMode};
 use crate::lan::{Lan, addr, boot};
-use crate::readiness::Readiness;
+use crate::node::readiness::Readiness;
 use crate::wire::Kind;
 
 const TERM: Duration = Duration::from_secs(1);

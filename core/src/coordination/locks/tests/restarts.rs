@@ -6,15 +6,14 @@ use std::vec::Vec;
 
 use super::lease_config;
 use crate::api::action::Notice;
-use crate::api::boot::Boot;
-use crate::api::boot::Phase;
+use crate::api::boot::{Boot, Phase};
 use crate::api::command::Command;
+use crate::api::config::Config;
 use crate::base::id::{NodeId, Slot};
-use crate::config::Config;
-use crate::election::WaitReason;
+use crate::coordination::election::WaitReason;
 use crate::lan::{Lan, addr, boot};
+use crate::membership::quorum::{RosterChange, Voters};
 use crate::node::Node;
-use crate::quorum::{RosterChange, Voters};
 use crate::wire::Kind;
 
 const VOTERS: [u64; 3] = [1, 2, 3];

@@ -8,14 +8,14 @@ use std::vec::Vec;
 use super::{cluster, lease_config};
 use crate::api::boot::Boot;
 use crate::api::command::Command;
+use crate::api::config::Config;
+use crate::api::error::Rejected;
 use crate::api::event::Event;
 use crate::base::id::{NodeId, Slot, hash64};
-use crate::config::Config;
-use crate::error::Rejected;
 use crate::lan::{Lan, boot};
+use crate::membership::quorum::Voters;
 use crate::node::Node;
-use crate::quorum::Voters;
-use crate::readiness::Readiness;
+use crate::node::readiness::Readiness;
 use crate::wire::{Kind, LockSummary, describe};
 
 const LEAVE: Command = Command::Leave { within: Duration::from_secs(1) };

@@ -5,11 +5,15 @@ use std::string::String;
 use std::vec::Vec;
 
 use super::{Cluster, node_ids, roster_of};
-use crate::admin::{AdminError, AdminOp, AdminRequest, AdminResponse};
-use crate::quorum::RosterChange;
-use crate::registers::Recovery;
-use crate::requests::RequestId;
-use crate::{Answer, Command, Event, NodeId, Notice, Rejected};
+use crate::api::action::Notice;
+use crate::api::command::{Answer, Command};
+use crate::api::error::Rejected;
+use crate::api::event::Event;
+use crate::base::id::NodeId;
+use crate::coordination::registers::Recovery;
+use crate::coordination::requests::RequestId;
+use crate::membership::quorum::RosterChange;
+use crate::node::subsystems::admin::{AdminError, AdminOp, AdminRequest, AdminResponse};
 
 type AdminResult = Result<AdminResponse, AdminError>;
 

@@ -3,9 +3,11 @@
 use core::time::Duration;
 
 use super::Cluster;
-use crate::registers::RegisterRequest;
+use crate::api::command::Command;
+use crate::base::id::NodeId;
+use crate::coordination::registers::RegisterRequest;
+use crate::node::readiness::Readiness;
 use crate::wire::Kind;
-use crate::{Command, NodeId, Readiness};
 
 // Rule I13.
 #[test]

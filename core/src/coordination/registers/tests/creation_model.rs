@@ -7,9 +7,9 @@
 use std::collections::HashSet;
 use std::vec::Vec;
 
-use crate::Life;
+use crate::api::life::Life;
 use crate::api::register_use::RegisterUse;
-use crate::registers::prior_use::PriorUse;
+use crate::coordination::registers::prior_use::PriorUse;
 
 const MEMBERS: usize = 4;
 const GENERATION: Life = Life::from_random(0);

@@ -3,12 +3,18 @@
 use core::time::Duration;
 
 use super::{Cluster, RegisterResult, config, node_ids, roster_of, unavailable};
+use crate::api::action::Notice;
+use crate::api::command::Command;
+use crate::api::error::Rejected;
+use crate::api::event::Event;
+use crate::base::id::{NodeId, Slot};
+use crate::coordination::registers::RegisterState::{NeedsRecovery, OldRelease, WaitingFor};
+use crate::coordination::registers::{LogLoss, Recovery, RegisterError, RegisterRequest, RegisterResponse};
 use crate::lan::{Lan, boot};
-use crate::quorum::RosterChange;
-use crate::registers::RegisterState::{NeedsRecovery, OldRelease, WaitingFor};
-use crate::registers::{LogLoss, Recovery, RegisterError, RegisterRequest, RegisterResponse};
+use crate::membership::quorum::RosterChange;
+use crate::node::Node;
+use crate::node::readiness::Readiness;
 use crate::wire::Kind;
-use crate::{Command, Event, Node, NodeId, Notice, Readiness, Rejected, Slot};
 
 impl Cluster {
     pub(super) fn recover(&mut self, source: Recovery) -> RegisterResult {

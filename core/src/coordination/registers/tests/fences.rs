@@ -1,9 +1,12 @@
 //! Fencing tokens, their eviction, and the holders that they must not block (rule I9).
 
 use super::{Cluster, roster_of};
-use crate::quorum::RosterChange;
-use crate::registers::{Fence, RegisterError, RegisterRequest};
-use crate::{Command, Node, Rejected, Slot};
+use crate::api::command::Command;
+use crate::api::error::Rejected;
+use crate::base::id::Slot;
+use crate::coordination::registers::{Fence, RegisterError, RegisterRequest};
+use crate::membership::quorum::RosterChange;
+use crate::node::Node;
 
 fn fenced_put(lock: &str, token: u64) -> RegisterRequest {
     RegisterRequest::put("key", "fenced").fenced(Fence::lock(lock, token))
@@ -85,7 +88,7 @@ fn new_tokens_exceed_stored_fences_after_the_clocks_go_back() {
         .stored
         .retain(|(_, slot, ..)| !matches!(slot, Slot::Epoch | Slot::SeenSet | Slot::Ballot | Slot::Map));
     cluster.lan.in_flight.clear();
-    cluster.lan.now = crate::Time::ZERO;
+    cluster.lan.now = crate::base::time::Time::ZERO;
     cluster.restart(&[1, 2, 3, 4]);
 
     assert!(token_of(&cluster) > Some(old));

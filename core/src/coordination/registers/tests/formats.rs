@@ -3,19 +3,21 @@
 use std::string::String;
 use std::vec::Vec;
 
-use crate::limits::{FRAGMENT_BYTES, KEY_BYTES_MAX, REGISTER_BYTES_MAX, REPLICAS_MAX};
-use crate::registers::codec::Codec;
-use crate::registers::disk::LogHeader;
-use crate::registers::message::{
+use crate::api::command::Expect;
+use crate::base::id::NodeId;
+use crate::base::limits::{FRAGMENT_BYTES, KEY_BYTES_MAX, REGISTER_BYTES_MAX, REPLICAS_MAX};
+use crate::base::time::Time;
+use crate::coordination::registers::codec::Codec;
+use crate::coordination::registers::disk::LogHeader;
+use crate::coordination::registers::message::{
     Accept, Ack, Ballot, Blob, Change, Entry, Message, Outcome, Process, ReplicaSet, Reply, Stamp, Status,
     Transfer,
 };
-use crate::registers::replica::Replica;
-use crate::registers::rounds::Rounds;
-use crate::registers::table::Table;
-use crate::registers::{Fence, RegisterRequest, RegisterState};
+use crate::coordination::registers::replica::Replica;
+use crate::coordination::registers::rounds::Rounds;
+use crate::coordination::registers::table::Table;
+use crate::coordination::registers::{Fence, RegisterRequest, RegisterState};
 use crate::wire::REGISTER_BATCH_BYTES;
-use crate::{Expect, NodeId, Time};
 
 const BALLOT: Ballot = Ballot { round: 0xa1, boot: 0xa2 };
 const PROCESS: Process = Process { disk: 0xd1, boot: 0xd2 };

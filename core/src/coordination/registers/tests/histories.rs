@@ -3,12 +3,16 @@
 use std::vec::Vec;
 
 use super::{Cluster, node_ids, roster_of, unavailable};
-use crate::quorum::RosterChange;
-use crate::registers::RegisterState::NeedsRecovery;
-use crate::registers::lineage::{Finding, Lineage, find_latest};
-use crate::registers::message::{Ballot, Stamp};
-use crate::registers::{Recovery, RegisterRequest, RegisterResponse};
-use crate::{Command, NodeId, Notice, Readiness, Rejected};
+use crate::api::action::Notice;
+use crate::api::command::Command;
+use crate::api::error::Rejected;
+use crate::base::id::NodeId;
+use crate::coordination::registers::RegisterState::NeedsRecovery;
+use crate::coordination::registers::lineage::{Finding, Lineage, find_latest};
+use crate::coordination::registers::message::{Ballot, Stamp};
+use crate::coordination::registers::{Recovery, RegisterRequest, RegisterResponse};
+use crate::membership::quorum::RosterChange;
+use crate::node::readiness::Readiness;
 
 impl Cluster {
     pub(super) fn force(&mut self, on: u64, voters: &[u64]) {

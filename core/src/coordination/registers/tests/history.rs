@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::vec::Vec;
 
 use super::RegisterResult;
-use crate::registers::{RegisterError, RegisterOp, RegisterRequest, RegisterResponse};
-use crate::{Expect, Version};
+use crate::api::command::Expect;
+use crate::base::id::Version;
+use crate::coordination::registers::{RegisterError, RegisterOp, RegisterRequest, RegisterResponse};
 
 /// A request and its result. `start` and `end` are positions in the order of all events.
 #[derive(Clone, Debug)]

@@ -9,10 +9,10 @@
 use std::collections::HashSet;
 use std::vec::Vec;
 
-use crate::NodeId;
-use crate::registers::lineage::{Finding, Lineage, find_latest};
-use crate::registers::message::{Ballot, Process, ReplicaSet, Stamp, Status};
-use crate::registers::quorum::{Quorum, count_responses};
+use crate::base::id::NodeId;
+use crate::coordination::registers::lineage::{Finding, Lineage, find_latest};
+use crate::coordination::registers::message::{Ballot, Process, ReplicaSet, Stamp, Status};
+use crate::coordination::registers::quorum::{Quorum, count_responses};
 
 const MEMBERS: usize = 3;
 const EVERYONE: Bits = 0b111;

@@ -1,12 +1,15 @@
 //! Lost copies never look like a new cluster, and unused registers never look lost (rule I7).
 
 use super::{Cluster, node_ids, unavailable};
-use crate::registers::RegisterState::NeedsRecovery;
-use crate::registers::codec::Codec as _;
-use crate::registers::message::Stamp;
-use crate::registers::table::Table;
-use crate::registers::{LogLoss, Recovery, RegisterRequest, RegisterResponse};
-use crate::{Command, Event, Readiness, Slot};
+use crate::api::command::Command;
+use crate::api::event::Event;
+use crate::base::id::Slot;
+use crate::coordination::registers::RegisterState::NeedsRecovery;
+use crate::coordination::registers::codec::Codec as _;
+use crate::coordination::registers::message::Stamp;
+use crate::coordination::registers::table::Table;
+use crate::coordination::registers::{LogLoss, Recovery, RegisterRequest, RegisterResponse};
+use crate::node::readiness::Readiness;
 
 const ABSENT: super::RegisterResult = Ok(RegisterResponse::Value(None));
 

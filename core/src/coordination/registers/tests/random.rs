@@ -9,15 +9,20 @@ use std::string::ToString;
 use std::vec::Vec;
 
 use super::history::{Call, assert_linearizable};
+use crate::api::action::Notice;
+use crate::api::command::Expect;
+use crate::api::config::RegistersConfig;
+use crate::api::life::Life;
+use crate::base::id::{NodeId, Slot};
 use crate::base::rng::{Rng, Stream};
-use crate::registers::codec::Codec as _;
-use crate::registers::env::{Directory, Env, Limits, Output};
-use crate::registers::message::{Ballot, Message, ReplicaSet};
-use crate::registers::prior_use::PriorUse;
-use crate::registers::protocol::Protocol;
-use crate::registers::replica::Replica;
-use crate::registers::{Fence, RegisterError, RegisterRequest, RegisterResponse};
-use crate::{Expect, Life, NodeId, Notice, RegistersConfig, Slot, Time};
+use crate::base::time::Time;
+use crate::coordination::registers::codec::Codec as _;
+use crate::coordination::registers::env::{Directory, Env, Limits, Output};
+use crate::coordination::registers::message::{Ballot, Message, ReplicaSet};
+use crate::coordination::registers::prior_use::PriorUse;
+use crate::coordination::registers::protocol::Protocol;
+use crate::coordination::registers::replica::Replica;
+use crate::coordination::registers::{Fence, RegisterError, RegisterRequest, RegisterResponse};
 
 const MEMBERS: [NodeId; 5] = [NodeId(0), NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
 const GENERATION: Life = Life::from_random(0);

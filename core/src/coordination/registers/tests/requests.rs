@@ -4,12 +4,15 @@ use core::time::Duration;
 use std::vec::Vec;
 
 use super::{Cluster, RegisterResult, config, node_ids, roster_of, unavailable};
+use crate::api::command::{Command, Expect};
+use crate::api::config::ExtendedConfig;
+use crate::api::error::{Field, Rejected};
+use crate::base::id::Slot;
+use crate::base::limits::{REGISTER_BYTES_MAX, REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX};
+use crate::coordination::registers::{RegisterError, RegisterRequest, RegisterResponse, RegisterState};
 use crate::lan::Lan;
-use crate::limits::{REGISTER_BYTES_MAX, REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX};
-use crate::quorum::RosterChange;
-use crate::registers::{RegisterError, RegisterRequest, RegisterResponse, RegisterState};
+use crate::membership::quorum::RosterChange;
 use crate::wire::Kind;
-use crate::{Command, Expect, ExtendedConfig, Field, Rejected, Slot};
 
 // Rule I11.
 #[test]

@@ -5,18 +5,22 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 use std::vec::Vec;
 
+use crate::api::config::ExtendedConfig;
 use crate::api::life::Life;
+use crate::base::id::NodeId;
 use crate::base::rng::{Rng, Stream};
-use crate::registers::client::Client;
-use crate::registers::env::{Directory, Env, Limits, Output};
-use crate::registers::handover::FailedTransfers;
-use crate::registers::message::{Ack, Ballot, Blob, Message, Process, Reply, Stamp, Status, Transfer};
-use crate::registers::prior_use::PriorUse;
-use crate::registers::rounds::Rounds;
-use crate::registers::transfer::Download;
-use crate::registers::{RegisterRequest, RegisterState};
-use crate::swim::Attempt;
-use crate::{ExtendedConfig, NodeId, Time};
+use crate::base::time::Time;
+use crate::coordination::registers::client::Client;
+use crate::coordination::registers::env::{Directory, Env, Limits, Output};
+use crate::coordination::registers::handover::FailedTransfers;
+use crate::coordination::registers::message::{
+    Ack, Ballot, Blob, Message, Process, Reply, Stamp, Status, Transfer,
+};
+use crate::coordination::registers::prior_use::PriorUse;
+use crate::coordination::registers::rounds::Rounds;
+use crate::coordination::registers::transfer::Download;
+use crate::coordination::registers::{RegisterRequest, RegisterState};
+use crate::membership::swim::Attempt;
 
 const LEADER: NodeId = NodeId(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);

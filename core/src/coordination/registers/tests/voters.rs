@@ -4,10 +4,14 @@ use core::time::Duration;
 use std::vec::Vec;
 
 use super::{Cluster, node_ids, roster_of};
-use crate::quorum::{Roster, RosterChange, Rule};
-use crate::registers::{Recovery, RegisterRequest, RegisterResponse};
+use crate::api::boot::Phase;
+use crate::api::command::Command;
+use crate::api::error::{Field, Rejected};
+use crate::api::event::Event;
+use crate::base::id::{NodeId, Slot};
+use crate::coordination::registers::{Recovery, RegisterRequest, RegisterResponse};
+use crate::membership::quorum::{Roster, RosterChange, Rule};
 use crate::wire::Kind;
-use crate::{Command, Event, Field, NodeId, Phase, Rejected, Slot};
 
 impl Cluster {
     /// Repeats a roster change on the leader until it is accepted, for up to 15 seconds.

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::base::deadlines::soonest;
 use crate::base::limits::{FRAGMENT_BYTES, QUERY_TIME_MAX};
 use crate::base::time::Time;
-use crate::requests::budget;
-use crate::requests::message::HEAD_BYTES;
+use crate::coordination::requests::budget;
+use crate::coordination::requests::message::HEAD_BYTES;
 use crate::wire::{ChannelFrame, PIECE_WINDOW, Piece};
 
 /// How long an echo waits for a frame with data, such as the response to the request that it acknowledges.

@@ -5,9 +5,11 @@ use std::vec;
 use std::vec::Vec;
 
 use super::{Cluster, OWNER, SENDER, SET, STANDBY, pattern};
-use crate::limits::{REQUEST_BUDGET_BYTES, REQUEST_BYTES_MAX};
-use crate::requests::{RequestFailure, RequestReply, ShardRequest};
-use crate::{Command, Config, Field, Rejected};
+use crate::api::command::Command;
+use crate::api::config::Config;
+use crate::api::error::{Field, Rejected};
+use crate::base::limits::{REQUEST_BUDGET_BYTES, REQUEST_BYTES_MAX};
+use crate::coordination::requests::{RequestFailure, RequestReply, ShardRequest};
 
 // Rule J5.
 #[test]

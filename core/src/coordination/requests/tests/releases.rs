@@ -4,8 +4,9 @@ use core::time::Duration;
 use std::vec::Vec;
 
 use super::{Cluster, OWNER, SENDER, STANDBY, pattern};
-use crate::requests::{RequestFailure, RequestReply};
-use crate::{Config, Field, Rejected};
+use crate::api::config::Config;
+use crate::api::error::{Field, Rejected};
+use crate::coordination::requests::{RequestFailure, RequestReply};
 
 fn cluster_with_old(old: u64) -> Cluster {
     Cluster::with(

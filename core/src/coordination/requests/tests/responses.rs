@@ -1,7 +1,7 @@
 //! The memory for the responses of a task that takes many requests at a time (rule J6).
 
 use super::*;
-use crate::requests::budget;
+use crate::coordination::requests::budget;
 
 /// Returns a cluster whose owner has sent one response of this size.
 fn after_response(config: &Config, bytes: usize) -> Cluster {

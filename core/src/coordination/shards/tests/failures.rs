@@ -3,9 +3,10 @@
 use std::vec::Vec;
 
 use super::{SET, cluster, set, start};
+use crate::api::command::{Command, Write};
+use crate::base::id::NodeId;
+use crate::coordination::shards::{ShardSet, ShardsState};
 use crate::lan::Lan;
-use crate::shards::{ShardSet, ShardsState};
-use crate::{Command, NodeId, Write};
 
 const TTL_SECS: u64 = 15;
 
@@ -152,7 +153,7 @@ fn flap_damping_does_not_affect_the_shard_assignment() {
             lan.nodes[&1].subsystems.membership.members.live_boot(NodeId(4)).is_none()
         });
         lan.nodes.insert(4, paused);
-        lan.event(4, crate::Event::Tick);
+        lan.event(4, crate::api::event::Event::Tick);
         lan.run_workers(3_000);
     }
 

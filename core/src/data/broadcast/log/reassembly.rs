@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::NodeId;
 use crate::base::limits::{FRAGMENT_BYTES, FRAGMENTS_MAX, REASSEMBLIES_MAX};
 use crate::base::time::Time;
-use crate::broadcast::incomplete;
-use crate::context::Ctx;
+use crate::data::broadcast::incomplete;
+use crate::transport::context::Ctx;
 use crate::wire::{Fragment, Payload};
 
 /// The unfinished items of one receiver.

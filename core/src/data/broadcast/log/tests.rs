@@ -4,11 +4,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::*;
+use crate::api::config::Config;
 use crate::api::stats::Stats;
 use crate::base::limits::ABSENT_MAX;
-use crate::config::Config;
-use crate::context::Signals;
-use crate::link::{Link, Outbox};
+use crate::transport::context::Signals;
+use crate::transport::link::{Link, Outbox};
 use crate::wire::encode_item;
 
 const ME: NodeId = NodeId(1);
@@ -35,10 +35,10 @@ impl Harness {
         let mut signals = Signals::default();
         let mut link = Link::new(0, ME, Incarnation { epoch: 7, counter: 0 }, 0, 1_400);
         let cx = Ctx {
-            extended: &crate::ExtendedConfig::default(),
+            extended: &crate::api::config::ExtendedConfig::default(),
             now: self.now,
             config: &self.config,
-            roots: [0; crate::reconcile::TABLES],
+            roots: [0; crate::transport::reconcile::TABLES],
             kv: crate::wire::KvSummary::Absent,
             out: &mut out,
             stats: &mut stats,

@@ -11,8 +11,8 @@ use super::transmission::Transmission;
 use crate::base::id::NodeId;
 use crate::base::limits::FRAGMENT_BYTES;
 use crate::base::time::Time;
-use crate::broadcast::log::cache::Cache;
-use crate::congestion::Path;
+use crate::data::broadcast::log::cache::Cache;
+use crate::transport::congestion::Path;
 use crate::wire::{ForwardTask, Message};
 
 /// A fragment that was lost this often is left to the relay, which can give up or choose another route.

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::base::id::NodeId;
 use crate::base::limits::FRAGMENT_BYTES;
 use crate::base::time::Time;
-use crate::broadcast::log::cache::{Cache, Cached, Handle};
-use crate::congestion::Path;
+use crate::data::broadcast::log::cache::{Cache, Cached, Handle};
+use crate::transport::congestion::Path;
 use crate::wire::{
     Content, ForwardTask, MESSAGE_BYTES, Message, PUBLISH_BYTES, Publish, RegisterBatch, fragments,
 };

@@ -7,9 +7,9 @@ use super::task::Task;
 use super::window::LATE_GRACE;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
-use crate::broadcast::log::cache::Cached;
-use crate::broadcast::queue::{Queue, Transmission, ack_interval};
-use crate::broadcast::{BroadcastCtx, Timer};
+use crate::data::broadcast::log::cache::Cached;
+use crate::data::broadcast::queue::{Queue, Transmission, ack_interval};
+use crate::data::broadcast::{BroadcastCtx, Timer};
 use crate::wire::{ForwardTask, Payload};
 
 /// Whether a child's delegate is an intermediary outside the ring range that it forwards to.

@@ -9,7 +9,7 @@ use crate::base::id::NodeId;
 use crate::base::response_limit::{Allowance, ResponseLimit};
 use crate::base::round_trip::RoundTrip;
 use crate::base::time::Time;
-use crate::broadcast::by_member::ByMember;
+use crate::data::broadcast::by_member::ByMember;
 
 /// The minimum acknowledgement timeout.
 const TIMEOUT_MIN: Duration = Duration::from_millis(5);

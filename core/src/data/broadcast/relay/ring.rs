@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use smallvec::SmallVec;
 
 use crate::base::id::{EMPTY_HASH, NodeId, hash64};
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
 use crate::wire::RingArc;
 
 /// The number of low bits of a position that come from the id. The rest come from the zone.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::Key;
 use super::stall::Outcome;
 use crate::base::time::Time;
-use crate::broadcast::log::cache::Handle;
+use crate::data::broadcast::log::cache::Handle;
 use crate::wire::{AckCount, Payload, Progress};
 
 /// A member counts as slow if it is delayed this many times as long as the other members.

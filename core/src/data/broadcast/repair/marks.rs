@@ -9,11 +9,11 @@ use core::time::Duration;
 use super::super::log::{Epoch, Log};
 use super::super::{BroadcastCtx, Timer};
 use super::{Repairs, state_of};
+use crate::api::config::{FirstPhase, Repair};
 use crate::base::id::{MemberState, NodeId};
 use crate::base::time::Time;
-use crate::config::{FirstPhase, Repair};
-use crate::link::DatagramWriter;
-use crate::reconcile::{PushResult, Table};
+use crate::transport::link::DatagramWriter;
+use crate::transport::reconcile::{PushResult, Table};
 use crate::wire::{Purpose, State, States};
 
 impl Repairs {

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::base::collections::collect_by_insertion;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::broadcast::BroadcastCtx;
-use crate::broadcast::log::seen::Ranges;
+use crate::data::broadcast::BroadcastCtx;
+use crate::data::broadcast::log::seen::Ranges;
 use crate::wire::State;
 
 /// The number of unanswered polls after which a silent member counts as unreachable.

@@ -4,10 +4,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{Repairs, send_states};
+use crate::api::config::{Repair, Rounds};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::broadcast::{BroadcastCtx, Timer};
-use crate::config::{Repair, Rounds};
+use crate::data::broadcast::{BroadcastCtx, Timer};
 use crate::wire::{Purpose, State};
 
 impl Repairs {
@@ -89,7 +89,7 @@ fn fanout(rounds: &Rounds, others: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Ratio;
+    use crate::api::config::Ratio;
 
     #[test]
     fn digest_fanout_grows_with_the_cluster_up_to_a_cap() {

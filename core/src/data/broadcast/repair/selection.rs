@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::serve::RESPONSE_FRAGMENTED_MAX;
 use crate::base::id::NodeId;
-use crate::broadcast::log::seen::Ranges;
+use crate::data::broadcast::log::seen::Ranges;
 use crate::wire::{Run, State};
 
 /// The maximum number of messages in one request.

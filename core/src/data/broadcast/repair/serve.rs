@@ -5,8 +5,8 @@ use core::time::Duration;
 
 use super::send_states;
 use crate::base::id::NodeId;
-use crate::broadcast::BroadcastCtx;
-use crate::broadcast::queue::Transmission;
+use crate::data::broadcast::BroadcastCtx;
+use crate::data::broadcast::queue::Transmission;
 use crate::wire::{Purpose, Request, State};
 
 /// The maximum number of messages in one response.

@@ -1,10 +1,10 @@
 //! The steps of the final poll, with responses that the test supplies.
 
 use super::*;
-use crate::broadcast::Broadcast;
-use crate::config::Config;
-use crate::context::Ctx;
+use crate::api::config::Config;
+use crate::data::broadcast::Broadcast;
 use crate::lan::{Lan, with_ctx};
+use crate::transport::context::Ctx;
 
 const ORIGIN: NodeId = NodeId(2);
 

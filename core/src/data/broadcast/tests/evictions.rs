@@ -6,7 +6,7 @@ use std::vec::Vec;
 
 use super::{config, lan};
 use crate::api::command::Command;
-use crate::config::BroadcastConfig;
+use crate::api::config::BroadcastConfig;
 use crate::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 

@@ -3,9 +3,9 @@
 use core::time::Duration;
 
 use super::{config, lan};
-use crate::MemberState;
 use crate::api::command::Command;
-use crate::config::{BroadcastConfig, History, Order};
+use crate::api::config::{BroadcastConfig, History, Order};
+use crate::base::id::MemberState;
 use crate::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 

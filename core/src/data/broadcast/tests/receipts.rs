@@ -1,7 +1,7 @@
 //! Receipts, and the markers of the releases without them (rule C16).
 
 use super::*;
-use crate::limits::MTU_MIN;
+use crate::base::limits::MTU_MIN;
 use crate::wire::Capability;
 
 const CURRENT: u64 = 1;

@@ -1,7 +1,7 @@
 //! The gossip rounds of the repair.
 
 use super::lan;
-use crate::config::{BroadcastConfig, FirstPhase, Repair};
+use crate::api::config::{BroadcastConfig, FirstPhase, Repair};
 use crate::wire::Kind;
 
 #[test]

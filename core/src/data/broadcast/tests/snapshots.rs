@@ -4,9 +4,9 @@ use core::time::Duration;
 use std::vec::Vec;
 
 use super::lan;
-use crate::Event;
+use crate::api::config::BroadcastConfig;
+use crate::api::event::Event;
 use crate::base::id::{MessageId, NodeId};
-use crate::config::BroadcastConfig;
 use crate::lan::{addr, with_ctx};
 use crate::wire::{
     Content, ForwardTask, Header, Item, Message, Publish, RingArc, StoreWrite, cluster_tag, compose,

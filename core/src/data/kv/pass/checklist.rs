@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::request::{DESCRIBE, EMPTY, Request, Scope};
 use crate::base::key::{ENTRY_BYTES, Key};
-use crate::kv::entry::{Entry, Rank};
-use crate::kv::send::RESPONSE_BYTES_MAX;
-use crate::kv::table::{Table, id_of};
-use crate::reconcile::{Fingerprints as _, Tree, id_at, position};
+use crate::data::kv::entry::{Entry, Rank};
+use crate::data::kv::send::RESPONSE_BYTES_MAX;
+use crate::data::kv::table::{Table, id_of};
+use crate::transport::reconcile::{Fingerprints as _, Tree, id_at, position};
 use crate::wire::{Compare, Items, KeyRange, RangeItems, SUB_RANGES};
 
 /// At these sizes of the checklist, further descriptions are ignored, and requested again later.

@@ -2,10 +2,10 @@
 
 use alloc::vec::Vec;
 
+use crate::api::config::Config;
 use crate::base::id::NodeId;
-use crate::config::Config;
-use crate::context::Ctx;
-use crate::reconcile::{KV_RECENT, Peer, position};
+use crate::transport::context::Ctx;
+use crate::transport::reconcile::{KV_RECENT, Peer, position};
 use crate::wire::{self, COMPARE_RANGE_BYTES, Compare, KeyRange, RECONCILE_BYTES, SUB_RANGES, Want};
 
 /// Marks a comparison whose fingerprints only select a response. No configuration grants this credit.

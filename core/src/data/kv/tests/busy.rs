@@ -1,7 +1,7 @@
 //! The initial sync and the handover while another member keeps writing (rule D18).
 
 use super::*;
-use crate::Phase;
+use crate::api::boot::Phase;
 
 /// Returns a cluster with some old keys, in which several writes of member 1 are always in flight.
 fn busy_lan(members: u64) -> Lan {
@@ -110,7 +110,7 @@ fn busy_members_that_join_and_leave_together_lose_nothing_on_a_lossy_network() {
 #[test]
 fn member_of_an_older_release_does_not_prevent_the_handover_to_another() {
     let mut lan = lan(2);
-    let old = crate::Node::new(boot(3, 1), config(), lan.now).expect("the configuration is valid");
+    let old = crate::node::Node::new(boot(3, 1), config(), lan.now).expect("the configuration is valid");
     lan.nodes.insert(3, old.without_recent_keys());
     lan.command(3, Command::Join { seeds: Vec::from([crate::lan::addr(1)]) });
     lan.write_unreplicated(2, ["a", "b"]);

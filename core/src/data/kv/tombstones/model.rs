@@ -9,8 +9,8 @@ use alloc::vec::Vec;
 
 use crate::base::key::Key;
 use crate::base::time::Time;
-use crate::kv::entry::Entry;
-use crate::kv::table::{MergeResult, Table};
+use crate::data::kv::entry::Entry;
+use crate::data::kv::table::{MergeResult, Table};
 use crate::wire::{KvItem, KvState};
 
 const ENDED: KvState<'_> = KvState::Ended { hash: 0, rest: 9 };

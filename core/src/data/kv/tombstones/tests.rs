@@ -6,12 +6,12 @@ use proptest::prelude::*;
 
 use crate::api::action::Notice;
 use crate::api::command::{Command, Write};
+use crate::api::config::Config;
 use crate::base::id::Slot;
 use crate::base::key::Key;
 use crate::base::time::Time;
-use crate::config::Config;
-use crate::kv::entry::Entry;
-use crate::kv::table::Table;
+use crate::data::kv::entry::Entry;
+use crate::data::kv::table::Table;
 use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
 use crate::wire::{KvItem, KvState};

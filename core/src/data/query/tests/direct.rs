@@ -227,7 +227,7 @@ fn query_is_accepted_from_a_forgotten_member_that_reuses_its_epoch() {
         lan.nodes.remove(&2);
         lan.run(4_000_000);
 
-        lan.start(crate::Boot { seed: [9; 32], ..boot(2, epoch) }, &config);
+        lan.start(crate::api::boot::Boot { seed: [9; 32], ..boot(2, epoch) }, &config);
         lan.run(5_000);
         start_direct_query(&mut lan, 2, &[1]);
         lan.run(10_000);

@@ -39,7 +39,7 @@ fn map_of_a_restarted_member_is_outdated_until_the_member_writes() {
 fn application_is_notified_when_a_restored_map_becomes_current() {
     let mut lan = ready();
     lan.dropped_kinds = std::vec![Kind::Publish];
-    lan.start(crate::Boot { restored: std::vec![saved_map(&lan)], ..boot(2, 1 << 40) }, &config());
+    lan.start(crate::api::boot::Boot { restored: std::vec![saved_map(&lan)], ..boot(2, 1 << 40) }, &config());
     lan.run(1_000);
     assert_eq!(current(&lan), [""; 0]);
 

@@ -4,9 +4,13 @@ use std::vec::Vec;
 
 use core::time::Duration;
 
+use crate::api::action::Notice;
+use crate::api::boot::Boot;
+use crate::api::command::Command;
+use crate::api::config::{Config, ElectionMode};
+use crate::base::id::{NodeId, Slot};
 use crate::lan::{Lan, boot};
-use crate::quorum::{RosterChange, Voters};
-use crate::{Boot, Command, Config, ElectionMode, NodeId, Notice, Slot};
+use crate::membership::quorum::{RosterChange, Voters};
 
 /// `quorum.timeout`, in milliseconds.
 const TIMEOUT: u64 = 12_000;

@@ -9,7 +9,7 @@ use crate::api::action::Notice;
 use crate::api::command::{Command, Write};
 use crate::base::id::{NodeId, Slot};
 use crate::lan::{Lan, addr, boot};
-use crate::quorum::RosterChange;
+use crate::membership::quorum::RosterChange;
 use crate::wire::{Kind, describe};
 
 /// Longer than `quorum.timeout`.
@@ -50,7 +50,7 @@ fn minority() -> Lan {
 
 impl Lan {
     fn start_beside(&mut self, id: u64, seed: u64, restored: Slots) {
-        self.start_with_seeds(id, crate::Boot { restored, ..boot(id, 9) }, &config(), &[seed]);
+        self.start_with_seeds(id, crate::api::boot::Boot { restored, ..boot(id, 9) }, &config(), &[seed]);
     }
 
     /// Ends the partition, and introduces a member to the running cluster. The rosters arrive last.
@@ -159,7 +159,7 @@ fn restored_data_in_flight_is_refused_after_a_change_of_origin() {
     assert_eq!(lan.generation(5), lan.generation(1));
 
     for bytes in &delayed {
-        lan.event(5, crate::Event::Datagram { from: addr(4), bytes });
+        lan.event(5, crate::api::event::Event::Datagram { from: addr(4), bytes });
     }
     lan.run(10_000);
     lan.assert_nothing_from_staging(&[1, 2, 3, 5]);
@@ -206,7 +206,7 @@ fn a_withheld_map_survives_another_restart() {
 
     let mut restored = lan.disk(4);
     restored.extend(staging_disks()[0].iter().filter(|(slot, _)| *slot == Slot::Roster).cloned());
-    lan.start_with_seeds(4, crate::Boot { restored, ..boot(4, 99) }, &config(), &[5]);
+    lan.start_with_seeds(4, crate::api::boot::Boot { restored, ..boot(4, 99) }, &config(), &[5]);
     assert_eq!(lan.nodes[&4].store().map(NodeId(4), "").count(), 3);
 }
 
@@ -279,7 +279,7 @@ fn a_new_generation_is_stored_only_after_the_restored_data_is_gone() {
         assert!(!has_generation(&lan), "{slot:?}");
         let write = lan.stored.iter().rfind(|write| (write.0, write.1) == (4, slot));
         let serial = write.expect("the slot was rewritten").2;
-        lan.event(4, crate::Event::Stored { slot, serial });
+        lan.event(4, crate::api::event::Event::Stored { slot, serial });
         assert!(has_generation(&lan), "{slot:?}");
     }
 }

@@ -6,16 +6,16 @@ use core::time::Duration;
 
 use super::{Evidence, RosterEvent, Rosters};
 use crate::api::command::Answer;
+use crate::api::config::ElectionMode;
+use crate::api::error::Rejected;
 use crate::api::life::Life;
 use crate::api::register_use::{RegisterUse, UseOfOrigin};
 use crate::api::roster::{Roster, RosterChange, RosterVersion, Rule, Seat};
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::config::ElectionMode;
-use crate::context::{Ctx, Signal};
-use crate::error::Rejected;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::{Ctx, Signal};
 use crate::wire::Capability;
 
 impl Rosters {

@@ -12,13 +12,13 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::{Evidence, RosterEvent, Rosters, Timer};
+use crate::api::config::ElectionMode;
+use crate::api::error::Rejected;
 use crate::api::roster::{Roster, RosterVersion};
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
-use crate::config::ElectionMode;
-use crate::context::{Ctx, Signal};
-use crate::error::Rejected;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::{Ctx, Signal};
 use crate::wire::{Capability, Founders};
 
 /// How often the interval between the pings doubles.

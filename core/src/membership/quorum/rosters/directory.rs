@@ -13,7 +13,7 @@ use crate::api::life::{Life, Lives};
 use crate::api::roster::RosterVersion;
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::Slot;
-use crate::context::{Ctx, SmallSlot};
+use crate::transport::context::{Ctx, SmallSlot};
 use crate::wire::{Founders, Put, Reader};
 
 /// The number of processes that a directory remembers. A founder may restart this often before it finds the roster.

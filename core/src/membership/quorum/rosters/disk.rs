@@ -11,7 +11,7 @@ use crate::api::life::{Life, Lives};
 use crate::api::roster::RosterVersion;
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::Slot;
-use crate::context::Ctx;
+use crate::transport::context::Ctx;
 
 /// A roster version and its generation.
 type RosterKey = (RosterVersion, Life);

@@ -5,13 +5,13 @@ use core::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::error::Rejected;
 use crate::api::life::{Life, Lives};
 use crate::api::roster::{Roster, RosterVersion, Seat};
 use crate::api::roster_ref::RosterRef;
+use crate::api::status::Tally;
 use crate::base::id::NodeId;
-use crate::error::Rejected;
-use crate::status::Tally;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
 
 /// This node's current roster.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -4,12 +4,12 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::error::{Field, Rejected};
 use crate::api::roster::Roster;
 use crate::base::id::NodeId;
 use crate::base::limits::REPLICAS_MAX;
 use crate::base::time::Time;
-use crate::error::{Field, Rejected};
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
 
 /// The members that store the registers, as the leader knows them.
 #[derive(Clone, Debug, Serialize, Deserialize)]

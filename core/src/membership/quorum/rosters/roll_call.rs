@@ -8,12 +8,12 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::Rosters;
+use crate::api::error::Rejected;
 use crate::api::roster::Roster;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::context::{Ctx, Signal};
-use crate::error::Rejected;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::{Ctx, Signal};
 
 /// The number of changes that can wait concurrently, so that a stuck vote removal does not block an operator.
 const ROLL_CALLS_MAX: usize = 4;

@@ -1,12 +1,14 @@
 //! Changes of the generation that follow each other before any of them is stored.
 
 use super::Rosters;
+use crate::api::command::Command;
 use crate::api::life::Life;
 use crate::api::roster_ref::RosterRef;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
 use crate::lan::{Lan, with_ctx};
-use crate::quorum::RosterChange;
-use crate::quorum::tests::voters;
-use crate::{Command, NodeId, Time};
+use crate::membership::quorum::RosterChange;
+use crate::membership::quorum::tests::voters;
 
 /// Returns the state of a member that has stored its roster.
 fn stored() -> Rosters {

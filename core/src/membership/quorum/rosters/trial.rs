@@ -7,14 +7,14 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{Evidence, Rosters};
+use crate::api::config::Config;
+use crate::api::error::Rejected;
 use crate::api::roster::Roster;
 use crate::base::id::NodeId;
 use crate::base::time::{Time, nanos};
-use crate::config::Config;
-use crate::context::{Ctx, Signal};
-use crate::error::Rejected;
-use crate::reconcile::Peer;
-use crate::swim::{Attempt, Peers};
+use crate::membership::swim::{Attempt, Peers};
+use crate::transport::context::{Ctx, Signal};
+use crate::transport::reconcile::Peer;
 use crate::wire::{Capability, TrialAsk, TrialVote};
 
 /// The number of members that can be on trial concurrently. It equals the number of administrative jobs.

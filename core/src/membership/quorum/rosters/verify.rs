@@ -12,10 +12,10 @@ use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::roster::Seat;
 use crate::api::roster_ref::RosterRef;
+use crate::api::status::Tally;
 use crate::base::id::{NodeId, Slot};
-use crate::context::{Ctx, Signal};
-use crate::status::Tally;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::{Ctx, Signal};
 
 impl Rosters {
     /// Handles the start of this node.

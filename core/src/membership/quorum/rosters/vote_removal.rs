@@ -9,12 +9,12 @@
 
 use super::{Evidence, Rosters, Timer};
 use crate::api::command::Answer;
+use crate::api::config::ElectionMode;
+use crate::api::error::Rejected;
 use crate::api::roster::{Roster, RosterChange};
 use crate::base::id::NodeId;
-use crate::config::ElectionMode;
-use crate::context::{Ctx, Signal};
-use crate::error::Rejected;
-use crate::swim::Peers;
+use crate::membership::swim::Peers;
+use crate::transport::context::{Ctx, Signal};
 
 impl Rosters {
     /// Requests the removal of this node's vote.
@@ -125,10 +125,10 @@ mod tests {
 
     use super::*;
     use crate::api::command::Command;
+    use crate::api::config::Config;
     use crate::api::roster::Rule;
-    use crate::config::Config;
     use crate::lan::{Lan, boot};
-    use crate::quorum::tests::voters;
+    use crate::membership::quorum::tests::voters;
     use crate::wire::Kind;
 
     const LEAVE: Command = Command::Leave { within: Duration::from_secs(1) };
@@ -166,9 +166,12 @@ mod tests {
         /// Asserts that all running members have the same roster, and returns its voters.
         #[track_caller]
         fn voters(&self) -> Vec<u64> {
-            let roster = |node: &crate::Node| node.quorum().roster().cloned().expect("a roster exists");
-            let mut rosters =
-                self.nodes.values().filter(|node| node.phase() == crate::Phase::Running).map(roster);
+            let roster = |node: &crate::node::Node| node.quorum().roster().cloned().expect("a roster exists");
+            let mut rosters = self
+                .nodes
+                .values()
+                .filter(|node| node.phase() == crate::api::boot::Phase::Running)
+                .map(roster);
             let roster = rosters.next().expect("a member runs");
             assert!(rosters.all(|other| other == roster));
             roster.voters().map(|(id, _)| id.0).collect()
@@ -239,7 +242,7 @@ mod tests {
             lan.inbound_blocked = inbound_blocked;
             lan.command(5, LEAVE);
             lan.run(200);
-            assert_eq!(lan.nodes[&5].phase(), crate::Phase::Left);
+            assert_eq!(lan.nodes[&5].phase(), crate::api::boot::Phase::Left);
 
             lan.inbound_blocked.clear();
             lan.run(CONVERGENCE_MS);

@@ -7,9 +7,9 @@ use alloc::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::config::MembershipConfig;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::config::MembershipConfig;
 
 /// The number of overdue probes whose acks are still recognised.
 const OVERDUE_PROBES_MAX: usize = 16;
@@ -93,7 +93,7 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
+    use crate::api::config::Config;
 
     // Rule B27.
     #[test]

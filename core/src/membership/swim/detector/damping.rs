@@ -21,15 +21,15 @@ use alloc::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::config::Config;
 use crate::api::estimate::suspicion_min;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::limits::RETURNS_MAX;
 use crate::base::time::{Time, nanos};
-use crate::config::Config;
-use crate::context::Ctx;
-use crate::swim::rules::Visibility;
-use crate::swim::table::Entry;
-use crate::swim::{Members, Timer};
+use crate::membership::swim::rules::Visibility;
+use crate::membership::swim::table::Entry;
+use crate::membership::swim::{Members, Timer};
+use crate::transport::context::Ctx;
 
 /// How often each member has returned after being marked Down (rule B14).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

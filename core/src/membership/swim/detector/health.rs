@@ -7,9 +7,9 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::config::Config;
 use crate::api::estimate::suspicion_min;
 use crate::base::time::Time;
-use crate::config::Config;
 
 /// The local health score and its inputs. The settings that are read on every event are copied here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
+use crate::api::error::{Field, Rejected};
 use crate::base::id::{NodeId, PingId};
 use crate::base::limits::PINGS_MAX;
 use crate::base::time::Time;
-use crate::context::{Ctx, Signal};
-use crate::error::{Field, Rejected};
-use crate::swim::lifecycle::join_targets::ensure_reachable;
-use crate::swim::{Detector, Members, Membership, Timer, send};
+use crate::membership::swim::lifecycle::join_targets::ensure_reachable;
+use crate::membership::swim::{Detector, Members, Membership, Timer, send};
+use crate::transport::context::{Ctx, Signal};
 use crate::wire;
 
 /// The number of attempts per ping.

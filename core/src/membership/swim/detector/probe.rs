@@ -21,15 +21,15 @@ use serde::{Deserialize, Serialize};
 use super::backoff::Backoff;
 use super::ping::Pings;
 use super::relay::Relays;
+use crate::api::error::Misbehavior;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::round_trip::{RecentRoundTrips, RoundTrip};
 use crate::base::time::Time;
-use crate::context::{Ctx, Signal};
-use crate::error::Misbehavior;
-use crate::swim::rules::{Claim, Timeout};
-use crate::swim::table::{Entry, ProbeAcks, Reachability, Update};
-use crate::swim::updates::accusation_of;
-use crate::swim::{Detector, Members, Membership, Source, Timer, send};
+use crate::membership::swim::rules::{Claim, Timeout};
+use crate::membership::swim::table::{Entry, ProbeAcks, Reachability, Update};
+use crate::membership::swim::updates::accusation_of;
+use crate::membership::swim::{Detector, Members, Membership, Source, Timer, send};
+use crate::transport::context::{Ctx, Signal};
 use crate::wire::{Accused, Ping, PingReq, RelayedAck, Trust};
 
 /// The maximum number of members that are queued for an out-of-order probe.

@@ -10,10 +10,10 @@ use crate::api::action::Notice;
 use crate::base::id::NodeId;
 use crate::base::limits::RELAYS_MAX;
 use crate::base::time::Time;
-use crate::context::Ctx;
-use crate::reconcile::Peer;
-use crate::swim::table::Entry;
-use crate::swim::{Detector, Members, Source, Timer, send};
+use crate::membership::swim::table::Entry;
+use crate::membership::swim::{Detector, Members, Source, Timer, send};
+use crate::transport::context::Ctx;
+use crate::transport::reconcile::Peer;
 use crate::wire::{Nack, PingReq, RelayedAck};
 
 /// The pending relayed pings, oldest first.

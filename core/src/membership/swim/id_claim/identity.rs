@@ -26,7 +26,7 @@ use smallvec::SmallVec;
 use crate::api::boot::{EPOCH_RANDOM_BITS, PLAUSIBLE_EPOCH_END};
 use crate::base::id::{Incarnation, MemberState, Rank};
 use crate::base::time::{Time, nanos};
-use crate::reconcile::Peer;
+use crate::transport::reconcile::Peer;
 
 #[cfg(test)]
 mod model;

@@ -10,10 +10,10 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use crate::api::config::MembershipConfig;
 use crate::base::id::{Incarnation, MemberState};
 use crate::base::time::Time;
-use crate::config::MembershipConfig;
-use crate::swim::rules::Claim;
+use crate::membership::swim::rules::Claim;
 use crate::wire::{Holder, NameState};
 
 /// If the id's holder is marked Down, the id counts as free after this many unanswered challenges.
@@ -301,7 +301,7 @@ mod tests {
     use alloc::vec::Vec;
 
     use super::*;
-    use crate::config::Config;
+    use crate::api::config::Config;
 
     const START: Time = Time::from_secs(100);
 

@@ -14,10 +14,10 @@ use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
 use crate::api::discovery::Discovery;
+use crate::api::error::Rejected;
 use crate::base::limits::SEEDS_MAX;
-use crate::context::Ctx;
-use crate::error::Rejected;
-use crate::swim::{Membership, Timer};
+use crate::membership::swim::{Membership, Timer};
+use crate::transport::context::Ctx;
 
 /// The time that a node waits before it trusts a lookup that finds no other members. A member that has just
 /// started can be missing from the result for a few seconds.
@@ -135,8 +135,11 @@ mod tests {
     use alloc::collections::BTreeSet;
 
     use super::*;
+    use crate::api::command::{Command, Write};
+    use crate::api::config::Config;
     use crate::lan::{Lan, addr, boot};
-    use crate::{Command, Config, Node, Readiness, Write};
+    use crate::node::Node;
+    use crate::node::readiness::Readiness;
 
     /// Returns a network with a one-member cluster that has a KV key. Node 2 has been asked to join, but its
     /// seed lookup is still in progress.
@@ -170,7 +173,7 @@ mod tests {
         report(&mut lan, [Discovery::Found(vec![addr(2), addr(1)]), Discovery::Complete]);
         lan.run(100);
         assert_eq!(
-            lan.nodes[&1].member(crate::NodeId(2)).map(|two| two.meta.to_vec()),
+            lan.nodes[&1].member(crate::base::id::NodeId(2)).map(|two| two.meta.to_vec()),
             Some(b"early".to_vec())
         );
     }
@@ -183,7 +186,8 @@ mod tests {
             lan.run(120_000);
             assert_eq!((lan.nodes[&2].phase(), readiness(&lan)), (Phase::Running, Readiness::MetNobody));
 
-            let default = Command::Kv(vec![Write::put("limit", "1").expect(crate::Expect::Nothing)]);
+            let default =
+                Command::Kv(vec![Write::put("limit", "1").expect(crate::api::command::Expect::Nothing)]);
             assert_eq!(lan.refused(2, default), Rejected::Incomplete);
 
             report(&mut lan, [Discovery::Found(vec![addr(1)]), Discovery::Complete]);

@@ -4,8 +4,8 @@ use core::time::Duration;
 
 use crate::api::boot::Phase;
 use crate::base::id::Incarnation;
-use crate::context::{Ctx, Signal};
-use crate::swim::Membership;
+use crate::membership::swim::Membership;
+use crate::transport::context::{Ctx, Signal};
 use crate::wire::{Datagram, JoinEcho, Message, NameState, Swim};
 
 impl Membership {

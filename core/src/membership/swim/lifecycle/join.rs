@@ -21,15 +21,15 @@ use super::local::UNKNOWN_ADDR;
 use super::multicast::is_multicast_join;
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
+use crate::api::error::Field;
 use crate::base::id::{MemberState, NodeId, is_multicast_or_broadcast, is_reachable};
-use crate::context::Ctx;
-use crate::error::Field;
-use crate::swim::id_claim::identity::UpdateWithBoot;
-use crate::swim::sender::UNANSWERED_INTRODUCTIONS_MAX;
-use crate::swim::source::Challenge;
-use crate::swim::table::Entry;
-use crate::swim::updates::{accusation_to, live_verdict_of};
-use crate::swim::{Members, Membership, Reply, Source, Timer};
+use crate::membership::swim::id_claim::identity::UpdateWithBoot;
+use crate::membership::swim::sender::UNANSWERED_INTRODUCTIONS_MAX;
+use crate::membership::swim::source::Challenge;
+use crate::membership::swim::table::Entry;
+use crate::membership::swim::updates::{accusation_to, live_verdict_of};
+use crate::membership::swim::{Members, Membership, Reply, Source, Timer};
+use crate::transport::context::Ctx;
 use crate::wire::{
     Alive, Datagram, Header, Holder, Join, JoinAnswer, JoinEcho, JoinRefusal, Message, NameState, Record,
     RecordBuffer, Swim, Trust,

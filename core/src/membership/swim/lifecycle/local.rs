@@ -8,20 +8,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::action::{MemberChange, Notice};
 use crate::api::boot::{Boot, Phase};
+use crate::api::config::{Config, ElectionMode};
+use crate::api::error::Misbehavior;
 use crate::api::register_use::{RegisterUse, UseOfOrigin};
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::{Incarnation, MemberState, NodeId, Slot, hash64};
 use crate::base::tags;
 use crate::base::time::Time;
-use crate::config::{Config, ElectionMode};
-use crate::context::{Ctx, Signal};
-use crate::error::Misbehavior;
-use crate::swim::id_claim::PendingReseed;
-use crate::swim::id_claim::identity::{Identity, Reaction, UpdateWithBoot};
-use crate::swim::paths::ObservedAddr;
-use crate::swim::rules::{self, Claim, Visibility};
-use crate::swim::table::Update;
-use crate::swim::{Members, Membership, Reply, Source};
+use crate::membership::swim::id_claim::PendingReseed;
+use crate::membership::swim::id_claim::identity::{Identity, Reaction, UpdateWithBoot};
+use crate::membership::swim::paths::ObservedAddr;
+use crate::membership::swim::rules::{self, Claim, Visibility};
+use crate::membership::swim::table::Update;
+use crate::membership::swim::{Members, Membership, Reply, Source};
+use crate::transport::context::{Ctx, Signal};
 use crate::wire::{
     Accused, Candidacy, Capabilities, Capability, Founders, KeyIds, Record, RecordBuffer, RecordFields,
     Trust, append_ended_boot,

@@ -12,8 +12,8 @@ use super::join_targets::TRIES_MIN;
 use crate::api::boot::Phase;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::time::Time;
-use crate::context::Ctx;
-use crate::swim::{Members, Membership};
+use crate::membership::swim::{Members, Membership};
+use crate::transport::context::Ctx;
 use crate::wire::{Datagram, Header, Join, Message, Swim};
 
 /// The average number of responses to a multicast Join. Up to this cluster size, every member responds.
@@ -133,8 +133,8 @@ mod tests {
 
     use super::*;
     use crate::api::command::Command;
+    use crate::api::config::Config;
     use crate::api::event::Event;
-    use crate::config::Config;
     use crate::lan::{Lan, addr, boot};
     use crate::node::Node;
     use crate::wire::Kind;
@@ -210,7 +210,7 @@ mod tests {
         // Rule A2a.
         for members in [2, 100] {
             let mut lan = lan_of(members);
-            let other = crate::Boot { addr: addr(200), seed: [77; 32], ..boot(2, 7) };
+            let other = crate::api::boot::Boot { addr: addr(200), seed: [77; 32], ..boot(2, 7) };
             let other = Node::new(other, Config::lan("test"), lan.now).expect("a valid configuration");
             lan.nodes.insert(200, other);
             lan.command(200, Command::Join { seeds: vec![GROUP.parse().expect("an address")] });
@@ -223,9 +223,9 @@ mod tests {
     fn first_node_does_not_report_silent_multicast_group() {
         let mut lan = lan_of(1);
         assert!(lan.nodes[&1].phase() == Phase::Running && !lan.nodes[&1].is_joined());
-        lan.command(1, Command::Broadcast(crate::Broadcast::new("news", "hello")));
+        lan.command(1, Command::Broadcast(crate::api::command::Broadcast::new("news", "hello")));
         lan.run(60_000);
-        let is_failure = |notice: &_| matches!(notice, crate::Notice::SeedSilent { .. });
+        let is_failure = |notice: &_| matches!(notice, crate::api::action::Notice::SeedSilent { .. });
         assert!(!lan.notices.iter().any(|(_, notice)| is_failure(notice)), "{:?}", lan.notices);
 
         start(&mut lan, 2, &Config::lan("test"));
@@ -269,7 +269,7 @@ mod tests {
             let incarnation = crate::base::id::Incarnation::first(1);
             let sender = victim;
             let receiver = receiver.0;
-            let bytes = crate::swim::tests::support::forged_datagram(
+            let bytes = crate::membership::swim::tests::support::forged_datagram(
                 sender,
                 incarnation,
                 9,

@@ -10,7 +10,7 @@ use crate::api::register_use::{RegisterUse, UseOfOrigin};
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::{Incarnation, MemberState, NodeId, Rank};
 use crate::base::time::Time;
-use crate::swim::rules::{Claim, Visibility};
+use crate::membership::swim::rules::{Claim, Visibility};
 use crate::wire::{Candidacy, Capability, KeyIds, Profile, Record, RecordBuffer, RecordParts};
 
 /// A read-only view of one member's entry. The entry of a Down or Left member is a tombstone.

@@ -9,7 +9,7 @@ use super::entry::Entry;
 use super::head::Flags;
 use super::rows::Rows;
 use crate::base::id::{EMPTY_HASH, MemberState, NodeId, hash64};
-use crate::reconcile::{Fingerprints, Part, position};
+use crate::transport::reconcile::{Fingerprints, Part, position};
 use crate::wire::{KeyRange, RecordBuffer, SUB_RANGES};
 
 /// The sum of the entry fingerprints in each range of the index. With these sums, the first response to a

@@ -66,7 +66,7 @@ impl Heads {
 mod tests {
     use super::*;
     use crate::base::id::{Incarnation, MemberState, NodeId};
-    use crate::swim::rules::Claim;
+    use crate::membership::swim::rules::Claim;
 
     #[test]
     fn entries_keep_their_row_numbers_when_pages_are_added() {

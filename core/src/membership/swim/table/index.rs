@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::rows::Rows;
 use super::{LARGE_TABLE_LEN, capacity_for, grow};
 use crate::base::id::NodeId;
-use crate::reconcile::position;
+use crate::transport::reconcile::position;
 
 /// The number of low bits in a cell that hold the entry's row number.
 ///
@@ -342,8 +342,8 @@ mod tests {
     use super::super::head::Head;
     use super::*;
     use crate::base::id::{Incarnation, MemberState};
-    use crate::reconcile::id_at;
-    use crate::swim::rules::Claim;
+    use crate::membership::swim::rules::Claim;
+    use crate::transport::reconcile::id_at;
 
     /// Generates evenly distributed ids, and ids that map to the same cell.
     fn any_id() -> impl Strategy<Value = NodeId> {

@@ -4,7 +4,7 @@ use super::Table;
 use super::entry::Entry;
 use super::head::Flags;
 use crate::base::id::MemberState;
-use crate::swim::rules::Visibility;
+use crate::membership::swim::rules::Visibility;
 
 impl Table {
     /// Checks the invariants between the parts of the table.

@@ -1,6 +1,6 @@
 use super::*;
 use crate::base::id::Rank;
-use crate::reconcile::Fingerprints as _;
+use crate::transport::reconcile::Fingerprints as _;
 use crate::wire::{KeyRange, RecordBuffer, RecordFields};
 
 const NOW: Time = Time::from_secs(100);

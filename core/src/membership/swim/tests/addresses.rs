@@ -4,8 +4,8 @@
 use core::net::SocketAddr;
 
 use crate::api::boot::Phase;
+use crate::api::config::Config;
 use crate::base::id::MemberState;
-use crate::config::Config;
 use crate::lan::{Lan, addr};
 
 const ANY: &str = "0.0.0.0:7";

@@ -7,8 +7,8 @@ use crate::api::action::{MemberChange, Notice};
 use crate::api::command::{Broadcast, Command};
 use crate::base::id::{Incarnation, Rank};
 use crate::lan::{Lan, addr, boot};
-use crate::quorum::{Roster, RosterChange, Seat};
-use crate::swim::*;
+use crate::membership::quorum::{Roster, RosterChange, Seat};
+use crate::membership::swim::*;
 use crate::wire::{Delta, Verdict};
 use MemberState::{Down, Left};
 
@@ -52,7 +52,7 @@ fn report_departed(lan: &mut Lan, ids: Range<u64>, state: MemberState, age: u32)
         let messages =
             [Delta { table: MEMBERS }.into(), verdict.into(), Alive(Record::trusted(&bytes)).into()];
         let bytes = super::support::datagram(lan, 2, 1, &messages);
-        lan.event(1, crate::Event::Datagram { from: addr(2), bytes: &bytes });
+        lan.event(1, crate::api::event::Event::Datagram { from: addr(2), bytes: &bytes });
     }
 }
 

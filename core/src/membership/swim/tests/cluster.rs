@@ -5,12 +5,12 @@ use core::time::Duration;
 
 use crate::api::action::{MemberChange, Notice};
 use crate::api::command::{Admission, Command};
+use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
 use crate::base::id::Incarnation;
-use crate::config::AdmissionPolicy;
 use crate::lan::{Lan, addr, boot};
+use crate::membership::swim::*;
 use crate::node::Node;
-use crate::swim::*;
 use crate::wire::{self, Header, Kind, Want};
 
 #[test]
@@ -357,8 +357,8 @@ fn ping_reports_round_trip_or_failure() {
     let is_answer = |notice: &&Notice<'_>| matches!(notice, Notice::Pong { .. } | Notice::PingFailed { .. });
     let answers: Vec<_> = lan.notices.iter().map(|(_, notice)| notice).filter(is_answer).collect();
     let round_trip = Duration::from_millis(2);
-    assert_eq!(*answers[0], Notice::Pong { ping: crate::PingId(1), id: NodeId(2), round_trip });
-    assert_eq!(*answers[1], Notice::PingFailed { ping: crate::PingId(2), id: NodeId(9) });
+    assert_eq!(*answers[0], Notice::Pong { ping: crate::base::id::PingId(1), id: NodeId(2), round_trip });
+    assert_eq!(*answers[1], Notice::PingFailed { ping: crate::base::id::PingId(2), id: NodeId(9) });
 }
 
 #[test]

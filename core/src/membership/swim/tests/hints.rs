@@ -5,10 +5,10 @@ use std::vec::Vec;
 
 use crate::api::action::Notice;
 use crate::api::command::Command;
+use crate::api::config::Config;
 use crate::base::id::Slot;
-use crate::config::Config;
 use crate::lan::{Lan, addr, boot};
-use crate::readiness::Readiness;
+use crate::node::readiness::Readiness;
 use crate::wire::Kind;
 
 fn config() -> Config {

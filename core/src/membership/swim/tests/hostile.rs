@@ -5,13 +5,13 @@ use core::time::Duration;
 use super::support::{forged_datagram, table};
 use crate::api::action::{Action, Notice};
 use crate::api::command::{Admission, Command};
+use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
 use crate::base::id::{Incarnation, Rank};
 use crate::base::rng::Stream;
-use crate::config::AdmissionPolicy;
 use crate::lan::{Lan, addr, boot};
+use crate::membership::swim::*;
 use crate::node::Node;
-use crate::swim::*;
 use crate::wire::{self, Ask, Join, JoinEcho, Kind, NameState, Record, Verdict};
 
 /// The key of the duplicate process in `Lan::nodes`.
@@ -481,7 +481,9 @@ fn any_command(rng: &mut Rng) -> Command {
         7 => Command::SetPeers(vec![random_addr(rng), random_addr(rng)]),
         8 => Command::RemovePeer(id(rng)),
         9 => Command::Ping { id: id(rng), addr: random_addr(rng) },
-        10 => Command::Broadcast(crate::Broadcast::new("a", vec![7; rng.below(3_000)]).report(Duration::MAX)),
+        10 => Command::Broadcast(
+            crate::api::command::Broadcast::new("a", vec![7; rng.below(3_000)]).report(Duration::MAX),
+        ),
         _ => Command::Admit { id: id(rng), admission: [Admission::Accept, Admission::Veto][rng.below(2)] },
     }
 }

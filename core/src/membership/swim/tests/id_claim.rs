@@ -8,8 +8,8 @@ use crate::api::command::{Answer as CommandResult, Command};
 use crate::api::event::Event;
 use crate::base::id::{Incarnation, Rank};
 use crate::lan::{Lan, addr, boot};
-use crate::swim::updates::accusation_of;
-use crate::swim::*;
+use crate::membership::swim::updates::accusation_of;
+use crate::membership::swim::*;
 use crate::wire::{self, Ask, Claim, Join, Kind, Ping, Record, RecordFields, Swim, Verdict};
 
 /// The rank of a duplicate of member 2 at address 9. It wins against every real process.
@@ -304,7 +304,7 @@ fn broadcast_sequence_restarts_at_1_in_new_epoch() {
     let mut lan = Lan::new(3);
     lan.run(3_000);
     let broadcast = |lan: &mut Lan| {
-        lan.command(1, Command::Broadcast(crate::Broadcast::new("a", vec![1])));
+        lan.command(1, Command::Broadcast(crate::api::command::Broadcast::new("a", vec![1])));
         lan.run(1_000);
         let Some((_, Ok(CommandResult::Sent(id)))) = lan.answers.pop() else {
             panic!("the broadcast is accepted")

@@ -3,8 +3,8 @@
 
 use crate::api::boot::Phase;
 use crate::api::command::Command;
+use crate::api::config::Config;
 use crate::base::id::NodeId;
-use crate::config::Config;
 use crate::lan::{Lan, addr, boot};
 
 const SECOND: u64 = 1_000_000_000;

@@ -1,12 +1,13 @@
 //! Single steps of a join, for members that have moved, are behind a NAT or were cloned (rules A2c and B18).
 
 use super::support::{converged, deliver, forged_datagram, membership_mut, table, undelivered};
+use crate::api::command::Command;
+use crate::api::event::Event;
 use crate::base::id::Incarnation;
 use crate::lan::{Lan, addr, boot, with_ctx};
-use crate::swim::sender::UNANSWERED_INTRODUCTIONS_MAX;
-use crate::swim::*;
+use crate::membership::swim::sender::UNANSWERED_INTRODUCTIONS_MAX;
+use crate::membership::swim::*;
 use crate::wire::{Holder, Join, JoinEcho, Kind, NameState, Trust};
-use crate::{Command, Event};
 
 const COOKIE: u64 = 77;
 

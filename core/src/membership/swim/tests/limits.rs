@@ -3,15 +3,15 @@
 use core::time::Duration;
 
 use super::support::{datagram, table, verdict};
+use crate::api::config::Config;
 use crate::api::event::Event;
 use crate::base::id::{Incarnation, MemberState, NodeId};
 use crate::base::limits::{
     EXTENSION_BYTES_MAX, OBITUARIES_MAX, RELAYS_MAX, SUSPICION_AUTHORS_MAX, TURNS_MAX,
 };
 use crate::base::time::Time;
-use crate::config::Config;
 use crate::lan::{Lan, addr, with_ctx};
-use crate::swim::sender::PerMemberLimit;
+use crate::membership::swim::sender::PerMemberLimit;
 use crate::wire::{DecodeError, Message, PingReq, Record, RecordBuffer, Verdict};
 
 /// Delivers a message from member 2 to member 1.
@@ -77,7 +77,7 @@ fn excess_confirmations_do_not_shorten_the_suspicion_timeout() {
         let author = NodeId(50 + number as u64);
         receive(&mut lan, Verdict { author, incarnation, ..verdict(3, MemberState::Suspect) }.into());
         let deadlines = &lan.nodes[&1].subsystems().membership.members.deadlines;
-        deadlines.at(crate::swim::Timer::Suspicion(NodeId(3))).expect("member 3 is suspected")
+        deadlines.at(crate::membership::swim::Timer::Suspicion(NodeId(3))).expect("member 3 is suspected")
     });
 
     let [.., below_limit, at_limit, above_limit] = deadlines;

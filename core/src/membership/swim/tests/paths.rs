@@ -5,7 +5,7 @@ use crate::api::command::Command;
 use crate::api::event::Event;
 use crate::api::route::Route;
 use crate::lan::{Lan, addr};
-use crate::swim::*;
+use crate::membership::swim::*;
 use crate::wire::{self, Join};
 
 const UNKNOWN_ADDR: SocketAddr = lifecycle::local::UNKNOWN_ADDR;
@@ -30,9 +30,9 @@ fn alive(lan: &Lan, observer: u64, id: u64) -> bool {
 
 /// Returns whether no member was ever reported as Down.
 fn nobody_went_down(lan: &Lan) -> bool {
-    !lan.notices
-        .iter()
-        .any(|(_, notice)| matches!(notice, Notice::Member { change: crate::MemberChange::Down, .. }))
+    !lan.notices.iter().any(|(_, notice)| {
+        matches!(notice, Notice::Member { change: crate::api::action::MemberChange::Down, .. })
+    })
 }
 
 // Rule A6.
@@ -119,7 +119,11 @@ fn members_with_broken_direct_link_do_not_suspect_each_other() {
 /// Counts the `Suspected` notices about a member on all nodes.
 fn suspicions_of(lan: &Lan, id: u64) -> usize {
     let changes_at = |observer: &u64| lan.changes(*observer, id).into_iter();
-    lan.nodes.keys().flat_map(changes_at).filter(|change| *change == crate::MemberChange::Suspected).count()
+    lan.nodes
+        .keys()
+        .flat_map(changes_at)
+        .filter(|change| *change == crate::api::action::MemberChange::Suspected)
+        .count()
 }
 
 // Rule B17.

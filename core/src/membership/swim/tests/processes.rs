@@ -9,8 +9,8 @@ use crate::api::command::{Admission, Command};
 use crate::api::event::Event;
 use crate::base::id::{Incarnation, Rank};
 use crate::lan::{Lan, addr, boot};
+use crate::membership::swim::*;
 use crate::node::Node;
-use crate::swim::*;
 use crate::wire::{self, Record};
 
 // Rule A2a: a restarted seed reports the id as unknown, but the other join targets know its holder.
@@ -422,7 +422,9 @@ fn commands_do_not_hang_at_the_largest_clock_value() {
                     4 => Command::Ping { id, addr: addr(2) },
                     5 => Command::AddPeer(addr(9)),
                     6 => Command::RemovePeer(id),
-                    7 => Command::Broadcast(crate::Broadcast::new("a", "b").report(Duration::MAX)),
+                    7 => Command::Broadcast(
+                        crate::api::command::Broadcast::new("a", "b").report(Duration::MAX),
+                    ),
                     _ => Command::Admit { id, admission: Admission::Veto },
                 };
 
@@ -458,7 +460,9 @@ fn commands_during_pending_reseed_are_deferred_or_rejected() {
 
         let id = NodeId(3);
         let commands = match round {
-            0 => vec![Command::Broadcast(crate::Broadcast::new("a", "b").report(Duration::from_secs(30)))],
+            0 => vec![Command::Broadcast(
+                crate::api::command::Broadcast::new("a", "b").report(Duration::from_secs(30)),
+            )],
             1 => vec![Command::Ping { id, addr: addr(3) }],
             2 => vec![Command::SetMeta(vec![7; 100])],
             3 => vec![Command::SetAddr(addr(2))],
@@ -467,7 +471,7 @@ fn commands_during_pending_reseed_are_deferred_or_rejected() {
             6 => vec![Command::Join { seeds: vec![addr(3)] }, Command::AddPeer(addr(4))],
             7 => vec![
                 Command::Leave { within: Duration::from_secs(1) },
-                Command::Broadcast(crate::Broadcast::new("a", "b")),
+                Command::Broadcast(crate::api::command::Broadcast::new("a", "b")),
             ],
             8 => vec![
                 Command::Leave { within: Duration::from_secs(1) },

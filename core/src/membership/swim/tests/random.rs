@@ -7,12 +7,12 @@ use std::vec;
 
 use crate::api::action::{MemberChange, Notice};
 use crate::api::command::{Admission, Command};
+use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
 use crate::base::rng::Stream;
-use crate::config::AdmissionPolicy;
 use crate::lan::{Lan, addr};
+use crate::membership::swim::*;
 use crate::node::Node;
-use crate::swim::*;
 
 /// Runs `history` for each round below `rounds`. The environment variables `FROM` and `TO` override the
 /// range, and a range of one round also prints its notices.

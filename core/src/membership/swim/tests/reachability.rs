@@ -3,12 +3,13 @@
 use core::net::Ipv6Addr;
 
 use super::support::{converged, deliver, membership_mut, table, undelivered};
+use crate::api::action::Action;
+use crate::api::command::Command;
 use crate::lan::{Lan, addr, with_ctx};
-use crate::reconcile::Peer;
-use crate::swim::table::{Entry, Reachability};
-use crate::swim::*;
+use crate::membership::swim::table::{Entry, Reachability};
+use crate::membership::swim::*;
+use crate::transport::reconcile::Peer;
 use crate::wire::{Kind, RelayedAck, RosterAsk};
-use crate::{Action, Command};
 
 fn set_reachability(lan: &mut Lan, id: u64, reach: Reachability) {
     membership_mut(lan, 1).members.table.set_reachability(NodeId(id), reach);

@@ -6,12 +6,12 @@ use std::string::ToString as _;
 use super::support::{datagram, forged_datagram, live_and_gone, table, verdict};
 use crate::api::action::{MemberChange, Notice};
 use crate::api::command::{Admission, Command};
+use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
 use crate::base::id::{Incarnation, Rank};
-use crate::config::AdmissionPolicy;
 use crate::lan::{Lan, addr, boot};
+use crate::membership::swim::*;
 use crate::node::Node;
-use crate::swim::*;
 use crate::wire::{self, Kind, Record, Verdict};
 
 // Rule B11.
@@ -101,7 +101,7 @@ fn pending_pings_fail_exactly_once_when_the_node_leaves() {
         lan.inbound_blocked = vec![2];
         lan.command(1, Command::Ping { id: NodeId(2), addr: addr(2) });
         lan.command(1, Command::Leave { within });
-        let failed = Notice::PingFailed { ping: crate::PingId(1), id: NodeId(2) };
+        let failed = Notice::PingFailed { ping: crate::base::id::PingId(1), id: NodeId(2) };
         assert_eq!(lan.notices.iter().filter(|(_, notice)| *notice == failed).count(), 1);
 
         lan.run(5_000);

@@ -3,7 +3,7 @@
 use crate::api::event::Event;
 use crate::base::id::{Incarnation, Rank};
 use crate::lan::Lan;
-use crate::swim::*;
+use crate::membership::swim::*;
 use crate::wire::{self, Header, RecordFields, Verdict};
 
 /// Returns the ids of the live members and of the tombstones in node `id`'s table.

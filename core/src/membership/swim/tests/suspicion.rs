@@ -6,12 +6,12 @@ use core::time::Duration;
 use super::support::{converged, datagram, table, verdict};
 use crate::api::action::{Action, MemberChange, Notice};
 use crate::api::command::{Admission, Command};
+use crate::api::config::Hearsay;
 use crate::api::event::Event;
 use crate::base::id::Incarnation;
-use crate::config::Hearsay;
 use crate::lan::{Lan, addr, with_ctx};
-use crate::quorum::{Roster, RosterChange, Seat};
-use crate::swim::*;
+use crate::membership::quorum::{Roster, RosterChange, Seat};
+use crate::membership::swim::*;
 use crate::wire::{self, Kind, Verdict};
 
 /// Returns the milliseconds until node `id`'s timer for a suspect fires.

@@ -7,11 +7,11 @@ use super::support::{converged, deliver, record, table, verdict};
 use super::suspicion::flap;
 use crate::api::action::{Action, MemberChange, Notice};
 use crate::api::command::{Admission, Command};
+use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
 use crate::base::id::{Incarnation, Rank};
-use crate::config::AdmissionPolicy;
 use crate::lan::{Lan, addr, boot};
-use crate::swim::*;
+use crate::membership::swim::*;
 use crate::wire::{Content, ForwardTask, Item, Part, Publish, SegmentWriter, StoreWrite, encode_item};
 
 fn comparisons(lan: &Lan) -> u64 {
@@ -66,7 +66,11 @@ fn member_that_left_long_ago_cannot_be_removed() {
     lan.run(5_000);
     assert!(lan.has_converged());
     let refused = lan.refused(1, Command::RemovePeer(NodeId(4)));
-    assert_eq!(refused, crate::Rejected::UnknownMember(NodeId(4)), "the view does not show it any more");
+    assert_eq!(
+        refused,
+        crate::api::error::Rejected::UnknownMember(NodeId(4)),
+        "the view does not show it any more"
+    );
 }
 
 // `MemberChange` guarantees that Forgotten follows Down or Left.
@@ -158,9 +162,9 @@ fn veto_of_local_member_is_rejected() {
     lan.run(3_000);
 
     let veto = Command::Admit { id: NodeId(1), admission: Admission::Veto };
-    assert_eq!(lan.refused(1, veto), crate::Rejected::Oneself);
+    assert_eq!(lan.refused(1, veto), crate::api::error::Rejected::Oneself);
     lan.run(1_000);
-    lan.command(1, Command::Broadcast(crate::Broadcast::new("a", vec![1])));
+    lan.command(1, Command::Broadcast(crate::api::command::Broadcast::new("a", vec![1])));
     lan.run(1_000);
 
     let delivered: Vec<_> = lan

@@ -7,11 +7,15 @@ use std::vec::Vec;
 
 use crate::api::action::{Action, MemberChange, Notice};
 use crate::api::command::{Broadcast, Command};
+use crate::api::config::Config;
 use crate::api::event::Event;
+use crate::api::keyring::{Key, KeyChange, Keyring};
 use crate::base::id::{NodeId, Rank};
+use crate::base::key_id::KeyId;
+use crate::base::time::Time;
 use crate::lan::{Lan, addr, boot};
+use crate::node::Node;
 use crate::wire::{self, Ask, DecodeError, Header, KeyIds, Kind, Message, describe};
-use crate::{Config, Key, KeyChange, KeyId, Keyring, Node, Time};
 
 fn key(byte: u8) -> Key {
     Key::new([byte; 32]).expect("a key")
@@ -354,11 +358,11 @@ fn key_is_not_distributed_unless_it_replaces_another_key() {
 
 #[test]
 fn key_file_with_more_lines_than_limit_is_refused() {
-    let max = crate::limits::KEYRING_LINES_MAX;
+    let max = crate::base::limits::KEYRING_LINES_MAX;
     let lines: Vec<String> = (1..).take(max + 1).map(|byte| key(byte).reveal()).collect();
     let parse = |lines: &[String]| lines.join("\n").parse::<Keyring>().map(|keyring| keyring.ids().count());
     assert_eq!(parse(&lines[..max]), Ok(max));
-    assert_eq!(parse(&lines), Err(crate::KeyringError::TooMany { line: max + 1 }));
+    assert_eq!(parse(&lines), Err(crate::api::keyring::KeyringError::TooMany { line: max + 1 }));
 }
 
 // Rule F4.
@@ -376,7 +380,7 @@ fn recently_started_member_does_not_retire_replaced_key() {
     // The rotation is older than `forget_after`, so the member keeps the replaced key only because it started
     // recently.
     files.rotate(1, 2, 2 * config.membership.forget_after.as_secs());
-    files.run(crate::limits::ENDS_KEYS_AFTER.as_secs() - files.lan.now.since(Time::ZERO).as_secs() - 5);
+    files.run(crate::base::limits::ENDS_KEYS_AFTER.as_secs() - files.lan.now.since(Time::ZERO).as_secs() - 5);
     assert_eq!(files.common_keys(), Some(vec![1, 2]));
     files.run(60);
     assert_eq!(files.common_keys(), Some(vec![2]));

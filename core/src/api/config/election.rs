@@ -1,0 +1,172 @@
+//! The settings of the election.
+
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{check_at_most, check_range};
+use crate::api::error::ConfigError;
+use crate::wire::Candidacy;
+
+/// Extra time for which a voter honours a lease, to allow for the processing of its response. Clock drift has
+/// a separate allowance (see the paper "PaxosLease Revisited").
+const PROCESSING_MARGIN: Duration = Duration::from_millis(10);
+
+const PPM: u128 = 1_000_000;
+
+/// The number of times that a leader renews its lease per lease duration.
+pub(crate) const LEASE_RENEWALS: u32 = 3;
+
+/// Settings for leader election. All except `priority` and `stands` should be the same on every member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default = "ElectionConfig::standard", deny_unknown_fields)]
+pub struct ElectionConfig {
+    /// The election algorithm. Default `Off`.
+    pub mode: ElectionMode,
+    /// This node's election priority: the highest priority wins, and the highest id breaks ties. Default 0.
+    /// Change it later with [`Command::SetPriority`](crate::Command::SetPriority).
+    pub priority: u32,
+    /// Whether this node is a candidate for leader. Default `true`. Change it later with
+    /// [`Command::Resign`](crate::Command::Resign) and [`Command::Stand`](crate::Command::Stand).
+    pub stands: bool,
+    /// How long the highest-ranked candidate waits without a leader before it takes over. Each further
+    /// candidate waits this much longer than the candidate ranked above it. Above zero, at most `lease`.
+    ///
+    /// Default 500 ms (multibully's listen time), 250 ms in `local`, 2 s in `wan`. Members that start
+    /// together discover each other within this time.
+    pub patience: Duration,
+    /// Whether a node needs a quorum to lead in [`Bully`](ElectionMode::Bully) mode. If set, only a node that
+    /// is [`Up`](crate::quorum::QuorumState::Up) leads.
+    ///
+    /// Default `false`, so each side of a partition elects its own leader.
+    pub needs_quorum: bool,
+    /// The duration of the leader's lease in [`Lease`](ElectionMode::Lease) mode, which determines the
+    /// failover time. At least four times `probe_timeout`, at most one hour.
+    ///
+    /// Electing a leader takes one lease duration after the leader crashes, and also after start-up. All
+    /// members must use the same value. A voter that restarts on its disk with a lower value abstains for five
+    /// former leases. If any voter has no disk, stop all voters for that long before you lower the value.
+    ///
+    /// Default 5 s (Chubby uses "a few seconds"), 1.25 s in `fast` (measured), 2 s in `local`, 15 s in `wan`.
+    #[doc(alias = "failover")]
+    pub lease: Duration,
+    /// The maximum clock drift that leases tolerate, in parts per million. At most 100,000 (10%).
+    ///
+    /// Leases never overlap as long as every clock stays within this bound. All members must use the same
+    /// value.
+    ///
+    /// Default 10,000 (1%), a hundred times the drift of a quartz clock.
+    pub drift_ppm: u32,
+    /// Whether voters persist their Paxos promises, so that fencing tokens increase across restarts
+    /// regardless of wall clocks. It applies to [`Lease`](ElectionMode::Lease) mode and requires a disk
+    /// ([`Action::Store`](crate::Action::Store)).
+    ///
+    /// A voter then writes each promise before it responds, and writes each [roster](crate::quorum::Roster)
+    /// before acknowledging it. Tokens keep increasing even if all voters restart one after another.
+    ///
+    /// Default `false`, but the drivers and the agent enable it for a member with a state directory. Without
+    /// it, tokens increase as long as a restarted voter's wall clock is not behind the wall clocks
+    /// of the other voters.
+    pub durable: bool,
+}
+
+/// The leader election algorithm.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum ElectionMode {
+    /// This node neither leads nor votes, but can still observe the leader.
+    Off,
+    /// The highest-ranked live member leads, and a higher-ranked member that joins takes over. Members are
+    /// ranked by priority, then by id.
+    ///
+    /// This is the bully algorithm (Garcia-Molina, 1982), applied to the member list without extra messages.
+    /// It allows split brain: each side of a partition has its own leader.
+    Bully,
+    /// A majority of the voters in the [`Roster`](crate::quorum::Roster) grants a lease to one node at a
+    /// time.
+    ///
+    /// This prevents split brain: there are never two leaders at the same time. A leader keeps its role until
+    /// it fails or resigns. The algorithm is PaxosLease, with the corrections of 2026.
+    #[doc(alias = "split brain")]
+    Lease,
+}
+
+impl ElectionConfig {
+    /// The lease of the preset `fast`.
+    pub(crate) const FAST_LEASE: Duration = Duration::from_millis(1_250);
+
+    pub(crate) const fn standard() -> Self {
+        Self {
+            mode: ElectionMode::Off,
+            priority: 0,
+            stands: true,
+            patience: Duration::from_millis(500), // multibully
+            needs_quorum: false,
+            lease: Duration::from_secs(5), // Chubby
+            drift_ppm: 10_000,             // not benchmarked
+            durable: false,
+        }
+    }
+
+    /// Returns settings whose lease survives one or two lost responses on intercontinental links.
+    pub(super) const fn wan() -> Self {
+        Self { patience: Duration::from_secs(2), lease: Duration::from_secs(15), ..Self::standard() }
+    }
+
+    /// Returns how long a voter honours a granted lease, by its own clock. A voter also abstains for this
+    /// long after it starts.
+    ///
+    /// The result is the duration of a lease on the slowest allowed clock, as measured by the fastest allowed
+    /// clock (rules E3 and E4).
+    #[must_use]
+    pub fn grant(&self) -> Duration {
+        self.grant_for(None)
+    }
+
+    /// Returns how long a voter honours a lease renewal. `term` is the duration that the leader requested, or
+    /// `None` for a full lease (rule E26).
+    pub(crate) fn grant_for(&self, term: Option<Duration>) -> Duration {
+        let term = term.map_or(self.lease, |term| term.min(self.lease));
+        let drift = u128::from(self.drift_ppm);
+        let nanos = ((term + PROCESSING_MARGIN).as_nanos() * (PPM + drift)).div_ceil(PPM - drift);
+        Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
+    }
+
+    /// Returns the default time to live (TTL) of a lock, which is also the maximum: three leases.
+    #[must_use]
+    pub fn lock_ttl(&self) -> Duration {
+        self.lease * 3
+    }
+
+    /// Returns the election role that a node advertises in its record at start-up.
+    pub(crate) fn candidacy(&self) -> Candidacy {
+        let stands = self.stands && self.mode != ElectionMode::Off;
+        Candidacy { priority: self.priority, stands, leads: 0 }
+    }
+
+    pub(crate) fn validate(&self, probe_timeout: Duration) -> Result<(), ConfigError> {
+        check_at_most("one millisecond", Duration::from_millis(1), "election.patience", self.patience)?;
+        check_at_most("election.patience", self.patience, "election.lease", self.lease)?;
+        check_at_most("four times probe_timeout", probe_timeout * 4, "election.lease", self.lease)?;
+        check_at_most("election.lease", self.lease, "one hour", Duration::from_secs(3_600))?;
+        check_range("election.drift_ppm", self.drift_ppm.into(), 0, 100_000)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clock_drift_cannot_make_a_voter_end_a_lease_early() {
+        let grant = |lease, drift_ppm| {
+            let lease = Duration::from_millis(lease);
+            ElectionConfig { lease, drift_ppm, ..ElectionConfig::standard() }.grant()
+        };
+
+        // The example from the paper "PaxosLease Revisited": a 1 s lease, 1 % drift and a 10 ms margin.
+        assert_eq!(grant(1_000, 10_000).as_micros(), 1_030_404);
+        assert_eq!(grant(5_000, 0), Duration::from_millis(5_010));
+    }
+}

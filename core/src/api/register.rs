@@ -1,0 +1,352 @@
+//! The requests, results and states of [registers](crate::registers). Plain data.
+
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::error::{Field, Rejected};
+use crate::api::expect::Expect;
+use crate::base::id::{NodeId, Version, hash64};
+use crate::base::limits::{KEY_BYTES_MAX, REGISTER_BYTES_MAX, REPLICAS_MAX};
+use crate::base::text::join_names;
+
+/// Identifies a request in its [`Notice::Register`](crate::Notice::Register). It is unique within a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RequestId(pub u64);
+
+/// The value of a register, with its version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Register {
+    /// The value.
+    pub value: Vec<u8>,
+    /// The version. It increases with each write, and is not reused after a delete.
+    pub version: Version,
+}
+
+/// A fencing token, with the lock that it belongs to.
+///
+/// The registers record the highest token of each lock, and refuse requests with a lower one.
+#[doc(alias = "fencing token")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Fence {
+    /// The hash of the lock's name, or 0 for the leader's lease.
+    pub lock: u64,
+    /// The fencing token.
+    pub token: u64,
+}
+
+impl Fence {
+    /// The `lock` of the leader's lease.
+    pub(crate) const LEADER: u64 = 0;
+    /// The `lock` of the reserved fence whose token is the id of the table (rule I12).
+    pub(crate) const TABLE_ID: u64 = u64::MAX;
+
+    /// Creates the fence of a named lock that is held with `token`.
+    #[must_use]
+    pub fn lock(name: &str, token: u64) -> Self {
+        Self { lock: hash64(name.as_bytes()).clamp(Self::LEADER + 1, Self::TABLE_ID - 1), token }
+    }
+
+    /// Creates the fence of the leader whose lease has `token`.
+    #[must_use]
+    pub const fn leader(token: u64) -> Self {
+        Self { lock: Self::LEADER, token }
+    }
+}
+
+/// What a [`RegisterRequest`] does with its key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum RegisterOp {
+    /// Reads the key.
+    Get,
+    /// Sets the key to this value.
+    Put(Vec<u8>),
+    /// Deletes the key. Deleting a missing key is not an error.
+    Delete,
+    /// Reads all registers that start with the key, as one atomic snapshot.
+    List,
+}
+
+/// A request for [`Command::Register`](crate::Command::Register).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RegisterRequest {
+    /// The key, or the prefix of a list. It has at most 255 bytes, and 960 together with the value.
+    pub key: String,
+    /// The operation.
+    pub op: RegisterOp,
+    /// The precondition of a put or a delete. Reads ignore it.
+    pub expect: Expect,
+    /// The fence to check and record, if any.
+    pub fence: Option<Fence>,
+}
+
+impl RegisterRequest {
+    const fn new(key: String, op: RegisterOp) -> Self {
+        Self { key, op, expect: Expect::Anything, fence: None }
+    }
+
+    /// Creates a read, which returns [`RegisterResponse::Value`].
+    #[must_use]
+    pub fn get(key: impl Into<String>) -> Self {
+        Self::new(key.into(), RegisterOp::Get)
+    }
+
+    /// Creates a write, which returns [`RegisterResponse::Written`].
+    #[must_use]
+    pub fn put(key: impl Into<String>, value: impl Into<Vec<u8>>) -> Self {
+        Self::new(key.into(), RegisterOp::Put(value.into()))
+    }
+
+    /// Creates a delete, which returns [`RegisterResponse::Written`].
+    #[must_use]
+    pub fn delete(key: impl Into<String>) -> Self {
+        Self::new(key.into(), RegisterOp::Delete)
+    }
+
+    /// Creates a read of all keys with a prefix, which returns [`RegisterResponse::List`].
+    #[must_use]
+    pub fn list(prefix: impl Into<String>) -> Self {
+        Self::new(prefix.into(), RegisterOp::List)
+    }
+
+    /// Makes a put or a delete conditional on the key's current version (compare-and-set).
+    #[doc(alias("cas", "compare-and-set"))]
+    #[must_use]
+    pub const fn expect(mut self, expect: Expect) -> Self {
+        self.expect = expect;
+        self
+    }
+
+    /// Makes the request fail if the registers have recorded a higher token of the same lock. Otherwise the
+    /// request records its token, even if it is a read or its precondition fails.
+    #[must_use]
+    pub const fn fenced(mut self, fence: Fence) -> Self {
+        self.fence = Some(fence);
+        self
+    }
+
+    /// Returns whether the request can change a value or a fence, and so must run at most once.
+    #[must_use]
+    pub const fn has_effect(&self) -> bool {
+        self.fence.is_some() || self.is_write()
+    }
+
+    pub(crate) const fn is_write(&self) -> bool {
+        matches!(self.op, RegisterOp::Put(_) | RegisterOp::Delete)
+    }
+
+    /// Returns the length of the key and the value together.
+    pub(crate) const fn payload_bytes(&self) -> usize {
+        self.key.len() + if let RegisterOp::Put(value) = &self.op { value.len() } else { 0 }
+    }
+
+    /// Checks the size of the request. [`Command::Register`](crate::Command::Register) does so too.
+    ///
+    /// # Errors
+    /// Fails with [`Rejected::Oversized`] if the key, or the key and the value together, are too long.
+    pub const fn validate(&self) -> Result<(), Rejected> {
+        if self.key.len() > KEY_BYTES_MAX {
+            return Err(Rejected::Oversized { what: Field::Key, len: self.key.len(), max: KEY_BYTES_MAX });
+        }
+
+        let len = self.payload_bytes();
+        if len > REGISTER_BYTES_MAX {
+            return Err(Rejected::Oversized { what: Field::Register, len, max: REGISTER_BYTES_MAX });
+        }
+        Ok(())
+    }
+}
+
+/// The result of a successful request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum RegisterResponse {
+    /// The register that a read found, if any.
+    Value(Option<Register>),
+    /// A majority of the replicas has stored the put or the delete, with this version.
+    Written(Version),
+    /// The registers with the prefix, ordered by key.
+    List(Vec<(String, Register)>),
+    /// The recovery has completed, and the registers serve requests again.
+    Recovered,
+}
+
+/// The reason why a request failed. Only after [`Unknown`](Self::Unknown) can a value have changed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum RegisterError {
+    /// The precondition of a write does not hold.
+    Conflict {
+        /// The key's current version, or `None` if it has no value.
+        version: Option<Version>,
+    },
+    /// A later holder of the lock has used the registers. Stop the work under the lock. If this member still
+    /// holds the lock with the refused token, it loses the lock.
+    Fenced {
+        /// The lowest token that the registers still accept.
+        by: u64,
+    },
+    /// The request is invalid or exceeds a limit, or the node has stopped.
+    Rejected(Rejected),
+    /// The request timed out in this state. It has had no effect, and never will.
+    Unavailable(RegisterState),
+    /// The request was sent, but no result arrived. It may have taken effect.
+    ///
+    /// Read the key to find out. Once a later request of this process has succeeded, the write has either
+    /// happened or never will. A rejoin counts as a new process. It is safe to repeat a fenced read.
+    Unknown,
+}
+
+impl RegisterError {
+    pub(crate) fn describe(&self, name_of: &dyn Fn(NodeId) -> String) -> String {
+        match self {
+            Self::Conflict { version: Some(version) } => {
+                alloc::format!("conflict: the register is at version {version}")
+            }
+            Self::Conflict { version: None } => "conflict: the register has no value".into(),
+            Self::Fenced { by } => alloc::format!(
+                "fenced: a later holder of the lock has used token {by}; stop the work under this lock"
+            ),
+            Self::Rejected(rejected) => rejected.describe(name_of),
+            Self::Unavailable(state) => alloc::format!("registers unavailable: {}", state.describe(name_of)),
+            Self::Unknown => {
+                "outcome unknown: the request was sent, but no result arrived; read the register \
+                to see whether it took effect"
+                    .into()
+            }
+        }
+    }
+}
+
+impl fmt::Display for RegisterError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.describe(&|id| id.to_string()))
+    }
+}
+
+impl core::error::Error for RegisterError {}
+
+impl From<Rejected> for RegisterError {
+    fn from(rejected: Rejected) -> Self {
+        Self::Rejected(rejected)
+    }
+}
+
+/// Whether the registers serve requests, and if not, why.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum RegisterState {
+    /// The cluster has no registers. The first write or fenced read creates them.
+    #[default]
+    Unused,
+    /// The leader serves requests.
+    Serving,
+    /// There is no leader, or it is still taking over.
+    NoLeader,
+    /// These members are needed, but run a release without registers.
+    OldRelease(Vec<NodeId>),
+    /// The leader reports that it needs these members, which have not responded in time.
+    WaitingFor(Vec<NodeId>),
+    /// Acknowledged writes may be lost, because these replicas have lost their data or have
+    /// [another history](crate::registers::History), or because the only copies belong to an earlier
+    /// generation, to unreachable members or to former voters. See
+    /// [`Command::RecoverRegisters`](crate::Command::RecoverRegisters).
+    NeedsRecovery(Vec<NodeId>),
+    /// The registers cannot be created, because there are more than `limits::REPLICAS_MAX` (15) voters.
+    TooManyVoters,
+    /// This leader has not responded in time. Nothing is known about the registers, which may serve other members.
+    LeaderSilent(NodeId),
+}
+
+impl RegisterState {
+    pub(crate) fn describe(&self, name_of: &dyn Fn(NodeId) -> String) -> String {
+        let names = |ids: &[NodeId]| {
+            let mut names: Vec<String> = ids.iter().map(|id| name_of(*id)).collect();
+            names.sort();
+            join_names(&names)
+        };
+
+        match self {
+            Self::Unused => "not in use; the first write creates them".into(),
+            Self::Serving => "serving".into(),
+            Self::NoLeader => {
+                "no leader is serving them; check that a majority of the voters is running".into()
+            }
+            Self::OldRelease(ids) => alloc::format!(
+                "a release without registers runs on {}; upgrade to 0.1.3 or later",
+                names(ids)
+            ),
+            Self::WaitingFor(ids) => {
+                alloc::format!("waiting for {}; check the process, its network and its disk", names(ids))
+            }
+            Self::LeaderSilent(leader) => alloc::format!(
+                "waiting for {}: this leader has not responded in time; check its process, and the network to it",
+                name_of(*leader)
+            ),
+            Self::NeedsRecovery(ids) => alloc::format!(
+                "recovery needed: the data is missing on {}, so writes may be lost; recover the registers",
+                names(ids)
+            ),
+            Self::TooManyVoters => alloc::format!("too many voters; reduce them to {REPLICAS_MAX} or fewer"),
+        }
+    }
+}
+
+impl fmt::Display for RegisterState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.describe(&|id| id.to_string()))
+    }
+}
+
+/// The data from which [`Command::RecoverRegisters`](crate::Command::RecoverRegisters) continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Recovery {
+    /// The latest copy of this generation that a running member has.
+    Latest,
+    /// The copy of this member, even if it belongs to another generation or
+    /// [history](crate::registers::History).
+    From(NodeId),
+    /// No data.
+    Empty,
+}
+
+/// A member's copy of the registers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ReplicaStatus {
+    /// The member.
+    pub id: NodeId,
+    /// The version of the latest change in the copy, or `None` if the member has no copy.
+    pub version: Option<Version>,
+    /// Whether the member counts towards a majority.
+    pub is_admitted: bool,
+    /// Whether the member stores its copy. Otherwise it loses the copy at each restart.
+    pub has_disk: bool,
+    /// Whether the copy belongs to another [generation](crate::Life).
+    pub is_foreign: bool,
+    /// The id of the copy's [`History`], or `None` if the member has no copy or runs 0.1.3.
+    pub history: Option<u32>,
+}
+
+/// The writes since one creation or recovery of the registers.
+///
+/// Members that do not know of each other can start two histories. bruit never merges them, and keeps both
+/// until an operator chooses one with [`Recovery::From`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct History {
+    /// A random number, or 0 if the history comes from 0.1.3.
+    pub id: u32,
+    /// The version of the latest known change.
+    pub version: Version,
+    /// The members that have a copy. The first one has the latest copy.
+    pub holders: Vec<NodeId>,
+}

@@ -1,0 +1,145 @@
+//! Anti-entropy state for a table with frequently changing items: high-water marks, map versions or the KV
+//! store (rule C3).
+//!
+//! The owning subsystem reports each [change](Comparison::touch), and [sets](Comparison::set) the item's
+//! fingerprint once the item has been [unchanged](Comparison::pop_quiet) for `quiet_after`. Until then, the
+//! item keeps its previous fingerprint or is excluded.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::debounce::Debounce;
+use super::{Fingerprints as _, Peer, Sync, Table, Tree};
+use crate::base::deadlines::Deadlines;
+use crate::base::id::NodeId;
+use crate::base::time::{Time, nanos};
+use crate::transport::context::Ctx;
+use crate::wire::Reconcile;
+
+/// The fingerprints and the exchange schedule of one table.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Comparison {
+    tree: Tree,
+    pub(crate) sync: Sync,
+    recent_changes: Debounce,
+}
+
+impl Comparison {
+    /// Creates the state for the table with this id.
+    pub(crate) fn new(table: u8) -> Self {
+        Self { tree: Tree::new(), sync: Sync::new(table), recent_changes: Debounce::default() }
+    }
+
+    /// The fingerprint of the whole table, as pings and acks carry it.
+    pub(crate) const fn root(&self) -> u64 {
+        self.tree.root()
+    }
+
+    /// Returns the fingerprint of an item, or `None` if the item is excluded from anti-entropy.
+    pub(crate) fn leaf(&self, id: NodeId) -> Option<u64> {
+        self.tree.leaf(id)
+    }
+
+    /// Returns the number of items that anti-entropy compares.
+    pub(crate) fn len(&self) -> usize {
+        self.tree.len()
+    }
+
+    /// Sets the fingerprint of an item. `None` excludes the item.
+    pub(crate) fn set(&mut self, id: NodeId, fingerprint: Option<u64>) {
+        self.tree.set(id, fingerprint);
+    }
+
+    /// Returns the recently changed items.
+    pub(crate) const fn recent_changes(&self) -> &Debounce {
+        &self.recent_changes
+    }
+
+    /// Temporarily adds the `current` fingerprints of recently changed items to the tree, and calls `visit`
+    /// with the tree and those items (rule D12).
+    pub(crate) fn with_recent<R>(
+        &mut self,
+        current: impl Fn(NodeId) -> Option<u64>,
+        visit: impl FnOnce(&Tree, &Debounce) -> R,
+    ) -> R {
+        let saved: Vec<_> = self.recent_changes.iter().map(|(id, _)| (id, self.tree.leaf(id))).collect();
+        for (id, _) in &saved {
+            self.tree.set(*id, current(*id));
+        }
+
+        let result = visit(&self.tree, &self.recent_changes);
+
+        for (id, fingerprint) in saved {
+            self.tree.set(id, fingerprint);
+        }
+        result
+    }
+
+    /// Records a change to an item. Returns true if the item had no other recent change, in which case the
+    /// caller must [arm the timer](Self::arm_debounce_timer).
+    pub(crate) fn touch(&mut self, id: NodeId, now: Time) -> bool {
+        self.recent_changes.record(id, now)
+    }
+
+    /// Arms `timer` for when the next item will have been unchanged for long enough to be compared. Does
+    /// nothing if the timer is already armed.
+    pub(crate) fn arm_debounce_timer<K: Copy + Ord>(
+        &self,
+        timer: K,
+        deadlines: &mut Deadlines<K>,
+        cx: &Ctx<'_>,
+    ) {
+        if let Some(first_change) = self.recent_changes.first_change()
+            && deadlines.at(timer).is_none()
+        {
+            deadlines.arm(timer, first_change + cx.config.broadcast.quiet_after, cx.now);
+        }
+    }
+
+    /// Removes and returns an item that has been unchanged for long enough to be compared. The caller must
+    /// update its fingerprint.
+    pub(crate) fn pop_quiet(&mut self, cx: &Ctx<'_>) -> Option<NodeId> {
+        let after = nanos(cx.config.broadcast.quiet_after);
+        self.recent_changes.pop(Time::from_nanos(cx.now.as_nanos().saturating_sub(after)))
+    }
+
+    /// Compares the root that a member has sent with a ping or an ack, as [`Sync::on_root_hash`] does.
+    pub(crate) fn on_root_hash(
+        &mut self,
+        sender: NodeId,
+        root: u64,
+        peer: impl FnOnce() -> Option<Peer>,
+        spread_time: impl FnOnce() -> Duration,
+        cx: &mut Ctx<'_>,
+    ) {
+        self.sync.on_root_hash(&self.tree, sender, root, peer, spread_time, cx);
+    }
+
+    /// Handles a message of an exchange, as [`Sync::on_message`] does. `table` has the items.
+    pub(crate) fn on_message(
+        &mut self,
+        table: &impl Table,
+        from: Peer,
+        message: &Reconcile<'_>,
+        cx: &mut Ctx<'_>,
+    ) -> usize {
+        self.sync.on_message(&self.tree, table, from, message, cx)
+    }
+
+    /// Starts an exchange if one is due. `peer` picks a random member.
+    pub(crate) fn on_tick(&mut self, peer: impl FnOnce() -> Option<Peer>, cx: &mut Ctx<'_>) {
+        let due = self.sync.next_wake().filter(|due| *due <= cx.now);
+        if due.is_some_and(|due| self.sync.pop_due(due))
+            && let Some(peer) = peer()
+        {
+            self.compare_now(peer, cx);
+        }
+    }
+
+    /// Starts an exchange with this member immediately.
+    pub(crate) fn compare_now(&mut self, with: Peer, cx: &mut Ctx<'_>) {
+        self.sync.exchange_now(&self.tree, with, cx);
+    }
+}

@@ -1,0 +1,263 @@
+//! Decides when to start an exchange for one table, and repeats exchanges that find differences (rule B9).
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::exchange::Exchange;
+use super::{Fingerprints, Peer, Table};
+use crate::api::config::MembershipConfig;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::transport::context::Ctx;
+use crate::wire::Reconcile;
+
+/// The number of probe intervals after startup in which every difference starts an exchange.
+const STARTUP_PERIODS: u32 = 10;
+/// The maximum size of `differing`. More entries are not needed: with that many mismatches, nearly every
+/// received root hash differs, so `mismatch_since` triggers an exchange.
+const DIFFERING_MEMBERS_MAX: usize = 1_024;
+
+/// For this many probe intervals after a member returns, every difference starts an exchange.
+const EAGER_PERIODS: u32 = 5;
+
+/// The longest pause between exchanges that a member does not answer, in probe intervals.
+const RETRY_PERIODS_MAX: u32 = 4;
+
+/// A member whose root hash differs from the local one.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Difference {
+    since: Time,
+    /// The number of exchanges that the member has not answered, and the time of the last one.
+    unanswered: u8,
+    asked_at: Time,
+}
+
+impl Difference {
+    /// Returns when the next exchange may start. A member that is busy with a repair answers none, and its
+    /// link has no room for the requests of all other members.
+    fn retry_at(self, settings: &MembershipConfig) -> Time {
+        if self.unanswered == 0 {
+            return Time::ZERO;
+        }
+
+        let pause = settings.reconcile_interval.saturating_mul(1 << (self.unanswered - 1).min(16));
+        self.asked_at + pause.min(settings.probe_interval * RETRY_PERIODS_MAX)
+    }
+}
+
+/// The anti-entropy schedule of one table.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Sync {
+    exchange: Exchange,
+    /// The time since which all received root hashes have differed from the local one. `None` if the last
+    /// matched.
+    mismatch_since: Option<Time>,
+    /// The members whose root hashes differ. This detects a single divergent member among many that match.
+    differing: BTreeMap<NodeId, Difference>,
+    /// This node starts no exchange before this time.
+    not_before: Time,
+    /// Until this time every difference starts an exchange, because the node has just started.
+    startup_until: Time,
+    /// Whether the table has matched another member's since startup, or the startup period is over.
+    converged: bool,
+    /// Whether a difference was found since this node last started an exchange.
+    found_difference: bool,
+    /// The time of the next exchange, while exchanges keep finding differences.
+    due: Option<Time>,
+    /// Until this time every difference starts an exchange, because a member has returned.
+    eager_until: Time,
+}
+
+impl Sync {
+    /// Creates the schedule for the table with this id.
+    pub(crate) const fn new(table: u8) -> Self {
+        Self {
+            exchange: Exchange::new(table),
+            mismatch_since: None,
+            differing: BTreeMap::new(),
+            not_before: Time::ZERO,
+            startup_until: Time::ZERO,
+            converged: false,
+            found_difference: false,
+            due: None,
+            eager_until: Time::ZERO,
+        }
+    }
+
+    /// Begins the startup period, in which every difference starts an exchange.
+    pub(crate) fn start(&mut self, cx: &Ctx<'_>) {
+        self.startup_until = cx.now + cx.config.membership.probe_interval * STARTUP_PERIODS;
+        self.converged = false;
+    }
+
+    /// For a few seconds, starts an exchange on every root hash mismatch, because a partition may have healed
+    /// (rule B26). Normally only a persistent mismatch starts one, but matching hashes from this node's side
+    /// of the partition would keep resetting that wait.
+    pub(crate) fn on_member_returned(&mut self, cx: &Ctx<'_>) {
+        self.eager_until = cx.now + cx.config.membership.probe_interval * EAGER_PERIODS;
+    }
+
+    /// Cancels the next exchange, because the node has stopped.
+    pub(crate) fn stop(&mut self) {
+        self.due = None;
+        self.mismatch_since = None;
+        self.differing.clear();
+    }
+
+    pub(crate) const fn next_wake(&self) -> Option<Time> {
+        self.due
+    }
+
+    /// Whether the table appears to have converged at least once since startup.
+    pub(crate) const fn has_converged(&self) -> bool {
+        self.converged
+    }
+
+    /// Whether receiving a matching root would leave this state unchanged.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.converged && self.mismatch_since.is_none() && self.differing.is_empty()
+    }
+
+    /// Whether the last received root differed from the local root.
+    pub(crate) const fn differs(&self) -> bool {
+        self.mismatch_since.is_some()
+    }
+
+    /// Compares the root that was received from `sender`, and starts an exchange with it if one is due.
+    ///
+    /// Roots differ briefly while gossip spreads. An exchange therefore starts only during startup, or if all
+    /// roots, or all roots of this sender, have differed for longer than `spread_time`. If `peer` returns
+    /// `None`, the root is only recorded: it may have been replayed, so it does not prove convergence.
+    pub(crate) fn on_root_hash(
+        &mut self,
+        tree: &impl Fingerprints,
+        sender: NodeId,
+        root: u64,
+        peer: impl FnOnce() -> Option<Peer>,
+        spread_time: impl FnOnce() -> Duration,
+        cx: &mut Ctx<'_>,
+    ) {
+        if root == tree.root() {
+            self.mismatch_since = None;
+            self.converged = self.converged || peer().is_some();
+            if !self.differing.is_empty() {
+                self.differing.remove(&sender);
+            }
+            return;
+        }
+
+        let all_since = *self.mismatch_since.get_or_insert(cx.now);
+        let Some(peer) = peer() else { return };
+        self.converged |= cx.now >= self.startup_until;
+        let difference = self.note_difference(sender, cx.now);
+        let waited = cx.now.since(difference.since.min(all_since));
+        if cx.now < difference.retry_at(&cx.config.membership) {
+            return;
+        }
+
+        // At the first mismatch no time has passed, so skip computing the spread time.
+        if cx.now < self.startup_until.max(self.eager_until) || !waited.is_zero() && waited > spread_time() {
+            self.compare_with(tree, peer, cx);
+        }
+    }
+
+    /// Records that the root of `sender` differs, and returns what is known about that difference.
+    fn note_difference(&mut self, sender: NodeId, now: Time) -> Difference {
+        let new = Difference { since: now, unanswered: 0, asked_at: Time::ZERO };
+        if self.differing.len() < DIFFERING_MEMBERS_MAX {
+            *self.differing.entry(sender).or_insert(new)
+        } else {
+            self.differing.get(&sender).copied().unwrap_or(new)
+        }
+    }
+
+    /// Stops tracking a member that is gone. Its mismatch time would be meaningless on its return.
+    pub(crate) fn forget(&mut self, id: NodeId) {
+        self.differing.remove(&id);
+    }
+
+    /// Starts an exchange, unless the last one is too recent.
+    pub(crate) fn compare_with(&mut self, tree: &impl Fingerprints, with: Peer, cx: &mut Ctx<'_>) {
+        if cx.now < self.not_before {
+            return;
+        }
+
+        // Square the backoff factor. It is meant for probe intervals, and the interval between exchanges is
+        // far shorter (rule B27).
+        self.not_before = cx.now + cx.config.membership.reconcile_interval * cx.backoff.pow(2);
+        self.found_difference = false;
+        if let Some(difference) = self.differing.get_mut(&with.id) {
+            difference.unanswered = difference.unanswered.saturating_add(1);
+            difference.asked_at = cx.now;
+        }
+
+        self.exchange.begin(tree, with, cx);
+    }
+
+    /// Takes the encoded responses that the exchange has left to its caller.
+    pub(crate) fn take_deferred(&mut self) -> Vec<Vec<u8>> {
+        core::mem::take(&mut self.exchange.deferred)
+    }
+
+    /// Handles a message of an exchange, as [`Exchange::on_message`] does.
+    pub(crate) fn on_message(
+        &mut self,
+        tree: &impl Fingerprints,
+        table: &impl Table,
+        from: Peer,
+        message: &Reconcile<'_>,
+        cx: &mut Ctx<'_>,
+    ) -> usize {
+        if let Some(difference) = self.differing.get_mut(&from.id) {
+            difference.unanswered = 0;
+        }
+
+        self.exchange.on_message(tree, table, from, message, cx)
+    }
+
+    /// Sends items without a comparison, within the credit that the peer has granted.
+    pub(crate) fn serve(
+        &mut self,
+        table: &impl Table,
+        to: Peer,
+        ids: Vec<NodeId>,
+        credit: u32,
+        cx: &mut Ctx<'_>,
+    ) {
+        self.exchange.serve(table, to, ids.into_iter(), credit, cx);
+    }
+
+    /// Records that an exchange, started by either node, found a difference. Another exchange follows after
+    /// `reconcile_interval`.
+    pub(crate) fn on_difference_found(&mut self, cx: &Ctx<'_>) {
+        self.found_difference = true;
+        if self.due.is_none() {
+            self.due = Some(self.not_before.max(cx.now + cx.config.membership.reconcile_interval));
+        }
+    }
+
+    /// Moves an exchange that is due to the next interval. If it were dropped, the rest of a large difference
+    /// would wait for a probe.
+    pub(crate) fn postpone(&mut self, cx: &Ctx<'_>) {
+        if self.found_difference && self.due.is_some_and(|due| due <= cx.now) {
+            self.due = Some(cx.now + cx.config.membership.reconcile_interval);
+        }
+    }
+
+    /// Removes the deadline that is due at `due`. Returns whether an exchange with a random member must
+    /// follow.
+    pub(crate) fn pop_due(&mut self, due: Time) -> bool {
+        self.due = self.due.filter(|at| *at > due);
+        self.due.is_none() && self.found_difference
+    }
+
+    /// Starts an exchange with this peer immediately, and schedules the next.
+    pub(crate) fn exchange_now(&mut self, tree: &impl Fingerprints, with: Peer, cx: &mut Ctx<'_>) {
+        self.not_before = cx.now;
+        self.compare_with(tree, with, cx);
+        self.due = Some(self.not_before);
+    }
+}
