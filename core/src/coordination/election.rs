@@ -91,7 +91,7 @@ enum Timer {
     ReportNoQuorum,
 }
 
-/// The inputs of the election. [`Election::follow`] has no work to do while they stay the same.
+/// The inputs of the election. [`Election::update_leadership`] has no work to do while they stay the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Inputs {
     view: u64,
@@ -389,7 +389,7 @@ impl Election {
     }
 
     /// Reacts to changes of the local view and the roster. Called at the end of each event.
-    pub(crate) fn follow(
+    pub(crate) fn update_leadership(
         &mut self,
         quorum_state: QuorumState,
         rosters: &Rosters,
@@ -413,7 +413,7 @@ impl Election {
 
         self.is_confirmed = inputs.is_confirmed;
         if self.summary_roster != Some((inputs.roster, inputs.generation)) {
-            self.follow_roster(local, peers, cx);
+            self.switch_voters(local, peers, cx);
         }
         self.end_lease_of_ended_process(peers, cx);
 
@@ -441,7 +441,7 @@ impl Election {
             ElectionMode::Bully => self.run_bully_election(may_lead, &other_candidates, cx),
             ElectionMode::Lease => {
                 let may_lead = may_lead && self.is_confirmed && self.electorate.has(self.me);
-                self.follow_lease(may_lead, &other_candidates, peers, cx);
+                self.schedule_campaign(may_lead, &other_candidates, peers, cx);
             }
         }
 
@@ -449,7 +449,7 @@ impl Election {
     }
 
     /// Switches to the voters of a different roster version or generation (rule E2).
-    fn follow_roster(&mut self, local: &LocalRoster, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    fn switch_voters(&mut self, local: &LocalRoster, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let electorate = Electorate::new(local, &cx.config.election);
         let roster = local.roster_ref.verified_version();
         let generation = local.roster_ref.known_generation();
@@ -569,7 +569,7 @@ impl Election {
     /// voters would drop their lock summaries just before the election (rule E18).
     ///
     /// It tries only once, because the successor may be unable to win.
-    pub(crate) fn successor_for_retirement(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<NodeId> {
+    pub(crate) fn try_retire(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<NodeId> {
         let is_retiring = peers.gives_up_vote(self.me);
         self.has_retired &= is_retiring;
         if !is_retiring || self.has_retired || self.proposer.leads(cx.now).is_none() {

@@ -267,7 +267,7 @@ impl Locks {
     }
 
     /// Adopts the limit in a response, unless the response is outdated.
-    fn follow_ttl_limit(&mut self, limit: TtlLimit, cx: &Ctx<'_>) {
+    fn adopt_ttl_limit(&mut self, limit: TtlLimit, cx: &Ctx<'_>) {
         if limit.sent < self.ttl_limit.sent {
             return;
         }
@@ -341,7 +341,12 @@ impl Locks {
     }
 
     /// Resends all requests if the leader has changed. Called at the end of each event.
-    pub(crate) fn follow_leader(&mut self, leader: Option<(NodeId, u64)>, peers: Peers<'_>, cx: &Ctx<'_>) {
+    pub(crate) fn resend_if_leader_changed(
+        &mut self,
+        leader: Option<(NodeId, u64)>,
+        peers: Peers<'_>,
+        cx: &Ctx<'_>,
+    ) {
         if core::mem::replace(&mut self.leader, leader) == leader {
             return;
         }
@@ -571,7 +576,7 @@ impl Locks {
 
     /// Applies the leader's response for one name. Returns whether the next request must follow immediately.
     fn on_response(&mut self, sent: Time, ttl: Duration, entry: LockEntry<'_>, cx: &mut Ctx<'_>) -> bool {
-        self.follow_ttl_limit(TtlLimit { ttl, sent }, cx);
+        self.adopt_ttl_limit(TtlLimit { ttl, sent }, cx);
         let Some(request) = self.requests.get_mut(entry.name) else { return false };
 
         // A lock's TTL starts when the request is sent, so a lock that is granted late must be renewed

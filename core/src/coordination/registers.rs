@@ -84,7 +84,7 @@ pub use table::ROW_BYTES;
 /// The time that a response timeout allows for a disk flush, in addition to the round trip.
 const FLUSH_ALLOWANCE: Duration = Duration::from_millis(25);
 
-/// The inputs from other subsystems. [`Registers::follow`] has no work to do while they stay the same.
+/// The inputs from other subsystems. [`Registers::step_if_due`] has no work to do while they stay the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Inputs {
     view: u64,
@@ -221,7 +221,7 @@ impl Registers {
     }
 
     /// Catches up on the members' records after a change of the generation. Later records arrive as signals.
-    pub(crate) fn follow_generation(&mut self, generation: Life, peers: Peers<'_>) {
+    pub(crate) fn scan_use_if_generation_changed(&mut self, generation: Life, peers: Peers<'_>) {
         if core::mem::replace(&mut self.searched_generation, generation) != generation {
             let level = peers.register_use(generation);
             self.on_use_reported(UseOfOrigin { generation, level }, generation);
@@ -305,7 +305,7 @@ impl Registers {
         }
     }
 
-    /// Returns the state for a change, and makes the next [`Self::follow`] take a step.
+    /// Returns the state for a change, and makes the next [`Self::step_if_due`] take a step.
     fn activate(&mut self) -> &mut ActiveState {
         let active = self.active.get_or_insert_with(|| {
             let mut seed = [0; 32];
@@ -330,7 +330,7 @@ impl Registers {
         }
     }
 
-    /// Accepts a request. It starts in [`Self::follow`], so that its id precedes its result.
+    /// Accepts a request. It starts in [`Self::step_if_due`], so that its id precedes its result.
     pub(crate) fn submit(&mut self, request: RegisterRequest, cx: &Ctx<'_>) -> Result<Answer, Rejected> {
         request.validate()?;
         let client = &mut self.protocol_for_command()?.client;
@@ -453,7 +453,7 @@ impl Registers {
     }
 
     /// Reacts to new requests, due timers and changes in the cluster. Called at the end of each event.
-    pub(crate) fn follow(&mut self, services: Services<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn step_if_due(&mut self, services: Services<'_>, cx: &mut Ctx<'_>) {
         let inputs = Inputs::new(services, cx);
         let has_work = match &self.active {
             Some(active) => active.inputs != Some(inputs) || active.next_wake.is_some_and(|at| at <= cx.now),

@@ -201,7 +201,7 @@ impl Shards {
 
     /// Reports the changes of the shards' locks, and schedules each set's next review of its assignment.
     /// Called at the end of each event.
-    pub(crate) fn follow(&mut self, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn report_and_schedule(&mut self, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
         for (lock, state) in services.locks.take_internal_changes() {
             let Some((name, shard)) = record::parse_lock(&lock) else { continue };
             if let Some(set) = self.sets.get_mut(name) {
@@ -228,7 +228,7 @@ impl Shards {
 
     pub(crate) fn on_tick(&mut self, services: &mut Services<'_>, cx: &mut Ctx<'_>) {
         // A lock may have expired at the start of this event.
-        self.follow(services, cx);
+        self.report_and_schedule(services, cx);
         self.sets.retain(|_, set| {
             if set.next_review.is_some_and(|at| at <= cx.now) {
                 set.review(services, cx);

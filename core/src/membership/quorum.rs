@@ -155,7 +155,7 @@ impl Quorum {
     }
 
     /// Reacts to changes of the local view and the roster. Called at the end of each event.
-    pub(crate) fn follow(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn recompute_if_changed(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let inputs = Inputs {
             view: peers.version(),
             phase: peers.phase(),
@@ -169,7 +169,7 @@ impl Quorum {
             return;
         }
 
-        self.rosters.follow(peers, cx);
+        self.rosters.verify_and_store(peers, cx);
         self.update_statuses(peers, cx);
         self.update_state(false, peers, cx);
     }

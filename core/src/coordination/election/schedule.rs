@@ -77,7 +77,7 @@ impl Schedule {
 
 impl Election {
     /// Schedules an attempt after a change of the view.
-    pub(super) fn follow_lease(
+    pub(super) fn schedule_campaign(
         &mut self,
         may_lead: bool,
         other_candidates: &OtherCandidates,

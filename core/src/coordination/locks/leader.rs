@@ -33,7 +33,7 @@ fn unlock_delay_max(peers: Peers<'_>, cx: &Ctx<'_>) -> Duration {
 impl Locks {
     /// Starts a new lock table if this node has won a lease. `inherited` returns the summary of the locks
     /// that earlier leaders granted, and that summary's age.
-    pub(crate) fn follow(
+    pub(crate) fn start_or_end_table(
         &mut self,
         lease: Option<u64>,
         inherited: impl FnOnce() -> Option<(LockSummary, Duration)>,

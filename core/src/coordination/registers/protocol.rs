@@ -38,9 +38,9 @@ impl Protocol {
 
     /// Handles an input, and then does all work that is due.
     pub(super) fn step(&mut self, env: &mut Env<'_>, input: &mut dyn FnMut(&mut Self, &mut Env<'_>)) {
-        self.follow_identity(env);
+        self.reset_if_identity_changed(env);
         self.replica.report_missing_table(env);
-        self.client.follow_leader(env);
+        self.client.reset_if_leader_changed(env);
         input(self, env);
 
         loop {
@@ -64,7 +64,7 @@ impl Protocol {
     }
 
     /// Ends the term if this node has a new boot number or has changed its generation (rule I1).
-    fn follow_identity(&mut self, env: &mut Env<'_>) {
+    fn reset_if_identity_changed(&mut self, env: &mut Env<'_>) {
         self.replica.trusts_disk = env.settings.trust_disk;
         let is_new_boot = core::mem::replace(&mut self.replica.process.boot, env.boot) != env.boot;
         let is_new_origin = core::mem::replace(&mut self.replica.origin, env.origin) != env.origin;

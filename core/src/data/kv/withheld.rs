@@ -31,7 +31,7 @@ impl Audience {
 
 impl Kv {
     /// Publishes the restored entries once the local roster is verified.
-    pub(crate) fn follow_roster(&mut self, roster_ref: RosterRef) {
+    pub(crate) fn publish_if_verified(&mut self, roster_ref: RosterRef) {
         self.unverified = self.unverified.and(roster_ref.is_unverified().then_some(roster_ref));
     }
 

@@ -40,7 +40,7 @@ impl IncomingQuery {
 
     /// Returns the response if it is due, and schedules a retransmission at least `retry_interval` later
     /// (rule C14).
-    pub(super) fn due(&mut self, retry_interval: Duration, now: Time) -> Option<&Reply> {
+    pub(super) fn poll_response(&mut self, retry_interval: Duration, now: Time) -> Option<&Reply> {
         let Stage::Responding { response, next, earliest, sent } = &mut self.stage else { return None };
         if *next > now {
             return None;

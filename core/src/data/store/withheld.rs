@@ -69,7 +69,7 @@ impl Store {
     }
 
     /// Publishes the restored entries once the local roster is verified.
-    pub(crate) fn follow_roster(&mut self, roster_ref: RosterRef, cx: &Ctx<'_>) {
+    pub(crate) fn publish_if_verified(&mut self, roster_ref: RosterRef, cx: &Ctx<'_>) {
         let Some(withheld) = &mut self.withheld else { return };
         withheld.roster_ref = roster_ref;
 

@@ -241,7 +241,7 @@ impl Rosters {
 
     /// Whether this node must be dormant now, because its domain is inactive. A running node first gives the
     /// other members time to fetch the roster (rule E15).
-    pub(crate) fn is_dormant(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) -> bool {
+    pub(crate) fn poll_dormancy(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) -> bool {
         if !self.local.is_inactive() || peers.phase() != Phase::Running {
             return self.local.is_inactive();
         }
@@ -295,7 +295,7 @@ impl Rosters {
     }
 
     /// Reacts to changes of the members and their rosters.
-    pub(super) fn follow(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(super) fn verify_and_store(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.try_verify(peers, cx);
         self.try_confirm(peers, cx);
 

@@ -61,13 +61,13 @@ impl CoordinationLayer for Present {
                 upper.lock(&name, LockTerms { ttl: default_ttl, is_standby: true }, peers, cx)
             }
             Command::ListLocks { from, skip } => {
-                upper.follow_leader(true, peers, cx);
+                upper.sync_locks_with_election(true, peers, cx);
                 upper.quorum.rosters.require_leases()?;
-                upper.locks_mut(cx).list(from, skip, peers, cx)
+                upper.expire_locks(cx).list(from, skip, peers, cx)
             }
             Command::Unlock(name) => {
                 upper.shards.reject_reserved_lock(&name)?;
-                upper.locks_mut(cx).unlock_all(&[name], peers, cx);
+                upper.expire_locks(cx).unlock_all(&[name], peers, cx);
                 Ok(Answer::Done)
             }
             Command::Register(request) => {
@@ -99,7 +99,7 @@ impl CoordinationLayer for Present {
                 let trailer = if upper.supports_lock_summaries { *trailer } else { LeaseTrailer::default() };
                 upper.election.on_message(from, message, trailer, peers, cx)
             }
-            Message::Locks(message) => upper.locks_mut(cx).on_message(from, message, peers, cx),
+            Message::Locks(message) => upper.expire_locks(cx).on_message(from, message, peers, cx),
             Message::Registers(wire::Registers::RegisterBatch(batch)) => {
                 let (registers, services) = upper.register_services(peers);
                 registers.on_batch(from.id, *batch, services, cx)
@@ -129,7 +129,7 @@ impl CoordinationLayer for Present {
             Signal::MemberKnown(id) => {
                 upper.requests.on_member_changed();
                 if let Some(boot) = peers.ended_boot(id) {
-                    upper.locks_mut(cx).on_process_ended(id, boot, peers, cx);
+                    upper.expire_locks(cx).on_process_ended(id, boot, peers, cx);
                 }
             }
             Signal::MemberShown(_) | Signal::MemberGone(_) | Signal::MemberBack => {
@@ -137,11 +137,11 @@ impl CoordinationLayer for Present {
             }
             Signal::MemberLeft(id) => {
                 upper.election.on_member_left(id, peers, cx);
-                upper.locks_mut(cx).on_member_left(id, peers, cx);
+                upper.expire_locks(cx).on_member_left(id, peers, cx);
             }
-            Signal::GenerationReplaced => upper.locks_mut(cx).on_generation_replaced(cx),
+            Signal::GenerationReplaced => upper.expire_locks(cx).on_generation_replaced(cx),
             Signal::TokenUsed(token) => upper.election.on_token_used(token, peers, cx),
-            Signal::Fenced(fence) => upper.locks_mut(cx).on_fenced(fence, cx),
+            Signal::Fenced(fence) => upper.expire_locks(cx).on_fenced(fence, cx),
             Signal::HandOver(successor) => upper.hand_over(successor, peers, cx),
             Signal::TrialAsked { leader, ticket } => upper.election.on_trial_asked(leader, ticket, peers, cx),
             Signal::RollCall => {
@@ -150,7 +150,7 @@ impl CoordinationLayer for Present {
             }
             Signal::Stopped => {
                 upper.election.on_stopped(cx.now);
-                upper.locks_mut(cx).on_stopped(peers, cx);
+                upper.expire_locks(cx).on_stopped(peers, cx);
                 let (requests, services) = upper.request_services(peers);
                 requests.on_stopped(&services, cx);
             }
@@ -159,7 +159,7 @@ impl CoordinationLayer for Present {
     }
 
     fn prepare_roster_tick(&self, upper: &mut UpperLayers, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<u64> {
-        upper.pass_replicas_to_quorum(peers, cx);
+        upper.pass_replicas_to_roster(peers, cx);
         upper.election.leads(cx.config, cx.now)
     }
 
@@ -167,8 +167,8 @@ impl CoordinationLayer for Present {
         let peers = node.membership.peers();
         let upper = node.upper.get_mut();
         upper.election.on_tick(peers, cx);
-        upper.locks_mut(cx).on_tick(peers, cx);
-        node.follow_shards(Shards::on_tick, cx);
+        upper.expire_locks(cx).on_tick(peers, cx);
+        node.with_active_shards(Shards::on_tick, cx);
     }
 
     fn on_stored(&self, node: &mut Subsystems, slot: Slot, serial: u64, cx: &mut Ctx<'_>) {
@@ -182,35 +182,35 @@ impl CoordinationLayer for Present {
         registers.on_stored(slot, serial, services, cx);
     }
 
-    fn follow_named_voters(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
-        node.upper.get_mut().quorum.follow_named_voters(node.membership.peers(), cx);
+    fn schedule_first_roster(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
+        node.upper.get_mut().quorum.schedule_first_roster(node.membership.peers(), cx);
     }
 
-    fn follow_leadership(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
+    fn advance_consensus(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
         if cx.config.election.mode != ElectionMode::Off {
             // A leader that has no lock tokens left needs a new lease (rule E21).
             if node.upper.get().locks().is_out_of_tokens() {
                 node.upper.get_mut().election.step_down(node.membership.peers(), cx);
                 node.drain_signals(cx);
             }
-            node.follow_election(cx);
+            node.advance_election(cx);
         }
 
-        node.follow_registers(cx);
+        node.step_registers(cx);
         if node.upper.get().quorum.has_roster() {
             node.publish_register_use(cx);
-            node.upper.get_mut().follow_leader(false, node.membership.peers(), cx);
+            node.upper.get_mut().sync_locks_with_election(false, node.membership.peers(), cx);
         }
     }
 
-    fn follow_work(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
-        node.follow_shards(Shards::follow, cx);
-        node.follow_requests(cx);
+    fn advance_shards_and_requests(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
+        node.with_active_shards(Shards::report_and_schedule, cx);
+        node.route_requests(cx);
         node.upper.get_mut().requests.flush(node.membership.peers(), cx);
     }
 
-    fn follow_admin(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) -> bool {
-        node.follow_admin(cx)
+    fn advance_admin(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) -> bool {
+        node.advance_admin(cx)
     }
 
     fn step_down(&self, upper: &mut UpperLayers, peers: Peers<'_>, cx: &mut Ctx<'_>) {
@@ -222,22 +222,22 @@ impl CoordinationLayer for Present {
         let upper = node.upper.get_mut();
         match step {
             LeaveStep::Poll => {
-                node.follow_requests(cx);
-                node.follow_registers(cx);
+                node.route_requests(cx);
+                node.step_registers(cx);
                 false
             }
             LeaveStep::DrainShards => {
-                node.follow_shards(Shards::drain, cx);
+                node.with_active_shards(Shards::drain, cx);
                 !node.upper.get().shards.are_drained()
             }
-            LeaveStep::ReleaseLocks => upper.locks_mut(cx).begin_leave(peers, cx),
+            LeaveStep::ReleaseLocks => upper.expire_locks(cx).begin_leave(peers, cx),
             LeaveStep::FinishRequests => {
                 let has_register_requests = upper.registers.begin_leave();
                 let (requests, services) = upper.request_services(peers);
                 requests.begin_leave(&services, cx) || has_register_requests
             }
             LeaveStep::ReleaseLease => {
-                upper.locks_mut(cx).on_stopped(peers, cx);
+                upper.expire_locks(cx).on_stopped(peers, cx);
                 upper.prepare_handover(cx);
                 upper.election.step_down(peers, cx);
                 upper.election.delays_release()
@@ -274,7 +274,7 @@ impl Subsystems {
                 Ok(shards.release(&set, shard, token, &mut services, cx))
             }
             Command::AbandonShard { set, shard, token } => {
-                upper.locks_mut(cx);
+                upper.expire_locks(cx);
                 Ok(upper.shards.abandon(&set, shard, token, cx))
             }
             Command::CloseShards(set) => Ok(upper.shards.close(&set, cx)),
@@ -296,28 +296,32 @@ impl Subsystems {
         }
     }
 
-    fn follow_shards(&mut self, call: fn(&mut Shards, &mut Services<'_>, &mut Ctx<'_>), cx: &mut Ctx<'_>) {
+    fn with_active_shards(
+        &mut self,
+        call: fn(&mut Shards, &mut Services<'_>, &mut Ctx<'_>),
+        cx: &mut Ctx<'_>,
+    ) {
         if !self.upper.get().shards.is_idle() {
             let (shards, mut services) = self.upper.get_mut().shard_services(&self.membership, cx);
             call(shards, &mut services, cx);
         }
     }
 
-    pub(super) fn follow_requests(&mut self, cx: &mut Ctx<'_>) {
+    pub(super) fn route_requests(&mut self, cx: &mut Ctx<'_>) {
         let UpperLayers { requests, queries, .. } = self.upper.get();
         if requests.is_active() || queries.has_request_events() {
             let (requests, mut services) = self.upper.get_mut().request_services(self.membership.peers());
-            requests.follow(&mut services, cx);
+            requests.route(&mut services, cx);
         }
     }
 
-    fn follow_registers(&mut self, cx: &mut Ctx<'_>) {
+    fn step_registers(&mut self, cx: &mut Ctx<'_>) {
         if cx.config.election.mode != ElectionMode::Lease && !self.upper.get().registers.is_active() {
             return;
         }
 
         let (registers, services) = self.upper.get_mut().register_services(self.membership.peers());
-        registers.follow(services, cx);
+        registers.step_if_due(services, cx);
 
         let UpperLayers { registers, broadcast, .. } = self.upper.get_mut();
         while let Some((to, batch)) = registers.pop_transfer() {
@@ -327,14 +331,14 @@ impl Subsystems {
         // The registers can make the leader step down, which the application must learn in the same event.
         if !cx.signals.is_empty() && cx.config.election.mode == ElectionMode::Lease {
             self.drain_signals(cx);
-            self.follow_election(cx);
+            self.advance_election(cx);
         }
         self.drain_signals(cx);
     }
 
-    fn follow_election(&mut self, cx: &mut Ctx<'_>) {
+    fn advance_election(&mut self, cx: &mut Ctx<'_>) {
         let upper = self.upper.get_mut();
-        if let Some(successor) = upper.election.successor_for_retirement(self.membership.peers(), cx) {
+        if let Some(successor) = upper.election.try_retire(self.membership.peers(), cx) {
             upper.hand_over(successor, self.membership.peers(), cx);
         }
 
@@ -343,7 +347,7 @@ impl Subsystems {
         let quorum_state = quorum.view(&self.membership).quorum_state();
         let peers = self.membership.peers();
         election.store_lease(peers, cx);
-        election.follow(quorum_state, &quorum.rosters, peers, cx);
+        election.update_leadership(quorum_state, &quorum.rosters, peers, cx);
         if election.may_be_founder(cx) && quorum.rosters.is_founder(peers) {
             election.on_founded(cx.now);
         }
@@ -360,12 +364,12 @@ impl UpperLayers {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) -> Result<Answer, Rejected> {
-        self.pass_replicas_to_quorum(peers, cx);
+        self.pass_replicas_to_roster(peers, cx);
         self.quorum.rosters.change(change, evidence, self.election.leads(cx.config, cx.now), peers, cx)
     }
 
     /// Passes the replica set of the registers to the roster, which may be about to change.
-    fn pass_replicas_to_quorum(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+    fn pass_replicas_to_roster(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         let me = self.quorum.rosters.local.me;
         if peers.gives_up_vote(me) {
             self.quorum.rosters.is_register_replica = self.registers.replica_set().contains(&me);
@@ -384,13 +388,13 @@ impl UpperLayers {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) -> Result<Answer, Rejected> {
-        self.follow_leader(true, peers, cx);
+        self.sync_locks_with_election(true, peers, cx);
         if self.leave.is_some_and(Leave::is_releasing_locks) {
             return Err(Rejected::Leaving);
         }
 
         self.shards.reject_reserved_lock(name)?;
         self.quorum.require_lock_support(peers, cx)?;
-        self.locks_mut(cx).lock(name, terms, peers, cx)
+        self.expire_locks(cx).lock(name, terms, peers, cx)
     }
 }

@@ -188,7 +188,7 @@ pub(super) trait DataLayer: Sync + RefUnwindSafe {
     fn on_stored(&self, node: &mut Subsystems, slot: Slot, serial: u64, cx: &mut Ctx<'_>) {}
 
     /// Publishes or withholds the restored data, as the current roster requires (rule E17).
-    fn follow_roster(&self, upper: &mut UpperLayers, cx: &mut Ctx<'_>) {}
+    fn publish_if_verified(&self, upper: &mut UpperLayers, cx: &mut Ctx<'_>) {}
 
     /// Discards the withheld data, because it belongs to another generation.
     fn discard_withheld(&self, upper: &mut UpperLayers, cx: &mut Ctx<'_>) {}
@@ -269,19 +269,19 @@ pub(super) trait CoordinationLayer: Sync + RefUnwindSafe {
     fn on_stored(&self, node: &mut Subsystems, slot: Slot, serial: u64, cx: &mut Ctx<'_>) {}
 
     /// Creates the first roster from the named voters, once enough of them are running.
-    fn follow_named_voters(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}
+    fn schedule_first_roster(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}
 
     /// Lets the election, the registers and the locks react to the event.
-    fn follow_leadership(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}
+    fn advance_consensus(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}
 
     /// Lets the shards and their requests react to the event, and sends the requests.
-    fn follow_work(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
+    fn advance_shards_and_requests(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {
         // Nothing could take a request that has arrived as a query.
         node.upper.get_mut().queries.take_request_events();
     }
 
     /// Advances the administrative requests. Returns whether other subsystems may have changed.
-    fn follow_admin(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) -> bool {
+    fn advance_admin(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) -> bool {
         false
     }
 

@@ -11,9 +11,9 @@ use crate::wire::{Capability, Message, Swim};
 
 impl Subsystems {
     /// Updates the quorum state from the view, and applies the roster to the view.
-    pub(super) fn follow_quorum(&mut self, cx: &mut Ctx<'_>) {
+    pub(super) fn update_quorum(&mut self, cx: &mut Ctx<'_>) {
         self.apply_roster(cx);
-        self.upper.get_mut().quorum.follow(self.membership.peers(), cx);
+        self.upper.get_mut().quorum.recompute_if_changed(self.membership.peers(), cx);
 
         // Flap damping must not cost this node its quorum (rule B14).
         let members = &mut self.membership.members;
@@ -22,13 +22,13 @@ impl Subsystems {
             for id in needed {
                 members.accept(id, cx);
             }
-            self.upper.get_mut().quorum.follow(self.membership.peers(), cx);
+            self.upper.get_mut().quorum.recompute_if_changed(self.membership.peers(), cx);
         }
 
         self.apply_roster(cx);
         self.drain_signals(cx);
 
-        self.layers.data.follow_roster(self.upper.get_mut(), cx);
+        self.layers.data.publish_if_verified(self.upper.get_mut(), cx);
     }
 
     /// Stores and advertises whether the cluster has had registers. A node with any layers does so, before it
@@ -36,7 +36,10 @@ impl Subsystems {
     pub(super) fn publish_register_use(&mut self, cx: &mut Ctx<'_>) {
         let UpperLayers { quorum, registers, .. } = self.upper.get_mut();
         let rosters = &mut quorum.rosters;
-        registers.follow_generation(rosters.local.roster_ref.known_generation(), self.membership.peers());
+        registers.scan_use_if_generation_changed(
+            rosters.local.roster_ref.known_generation(),
+            self.membership.peers(),
+        );
 
         // A driver may configure an idle node before its disk is ready, but does not change the roster then.
         let members = &mut self.membership.members;
@@ -75,7 +78,7 @@ impl Subsystems {
         }
 
         let rosters = &mut self.upper.get_mut().quorum.rosters;
-        let is_dormant = rosters.is_dormant(self.membership.peers(), cx);
+        let is_dormant = rosters.poll_dormancy(self.membership.peers(), cx);
         let Some(update) = rosters.take_update(cx.config.election.durable) else { return };
         self.membership.on_roster(update, cx);
 

@@ -37,7 +37,7 @@ impl Subsystems {
     }
 
     /// Sends a new key to members that lack it, and retires the keys that no member needs any more (rule F4).
-    pub(super) fn follow_rotations(&mut self, cx: &mut Ctx<'_>) {
+    pub(super) fn advance_key_rotations(&mut self, cx: &mut Ctx<'_>) {
         let Some(seal) = cx.link.seal.as_ref().filter(|seal| seal.is_rotation_check_due(cx.now)) else {
             return;
         };

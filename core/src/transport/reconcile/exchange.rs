@@ -90,19 +90,9 @@ impl Exchange {
         self.send_parts(tree, with, cx.config.membership.reconcile_credit, cx)
     }
 
-    /// Sends the top-level fingerprints, granting a byte budget (`credit`) so small that the peer cannot
-    /// respond. Returns them.
-    pub(crate) fn send_summary(
-        &mut self,
-        tree: &impl Fingerprints,
-        to: Peer,
-        credit: u32,
-        cx: &mut Ctx<'_>,
-    ) -> [u64; SUB_RANGES] {
-        self.send_parts(tree, to, credit, cx)
-    }
-
-    fn send_parts(
+    /// Sends the top-level fingerprints, and returns them. `credit` limits the bytes of the peer's response, so a
+    /// very small one prevents a response.
+    pub(crate) fn send_parts(
         &mut self,
         tree: &impl Fingerprints,
         to: Peer,

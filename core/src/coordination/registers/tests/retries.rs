@@ -104,7 +104,7 @@ fn polling_client() -> Client {
     let mut client = Client::default();
     client.submit(RegisterRequest::get("key"), Time::ZERO + REQUEST_TIMEOUT);
     step(0, |env| {
-        client.follow_leader(env);
+        client.reset_if_leader_changed(env);
         client.on_reply(LEADER, serving(), env);
         client.step(env);
     });

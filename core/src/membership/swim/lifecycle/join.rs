@@ -629,7 +629,7 @@ impl Membership {
 
         let JoinRefusal { members_max } = refusal;
         self.join_targets.update(addr, |join_target| join_target.tries = 0);
-        if self.join_targets.may_report_refusal(cx.now) {
+        if self.join_targets.take_refusal_notice(cx.now) {
             cx.out.notify(Notice::ClusterFull { addr, members_max });
         }
     }

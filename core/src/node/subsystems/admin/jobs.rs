@@ -41,7 +41,7 @@ impl Subsystems {
             }
         }
 
-        self.follow_admin_leader(cx);
+        self.update_admin_leader(cx);
         let peers = self.membership.peers();
         let upper = self.upper.get_mut();
         let leader = upper.admin.leader;
@@ -60,7 +60,7 @@ impl Subsystems {
     }
 
     /// Routes the requests for the leader to the current one. Returns whether it has changed.
-    fn follow_admin_leader(&mut self, cx: &Ctx<'_>) -> bool {
+    fn update_admin_leader(&mut self, cx: &Ctx<'_>) -> bool {
         let leader = self.admin_leader(cx);
         let upper = self.upper.get_mut();
 
@@ -72,13 +72,13 @@ impl Subsystems {
     }
 
     /// Takes the waiting requests, and advances the jobs. Returns whether other subsystems may have changed.
-    pub(in crate::node::subsystems) fn follow_admin(&mut self, cx: &mut Ctx<'_>) -> bool {
+    pub(in crate::node::subsystems) fn advance_admin(&mut self, cx: &mut Ctx<'_>) -> bool {
         let upper = self.upper.get();
         if upper.admin.is_idle() && !upper.requests.has_admin_work() {
             return false;
         }
 
-        let mut has_changed = self.follow_admin_leader(cx);
+        let mut has_changed = self.update_admin_leader(cx);
         has_changed |= self.advance_procedures(cx);
         has_changed |= self.take_admin_requests(cx);
         for job in core::mem::take(&mut self.upper.get_mut().admin.jobs) {
@@ -87,7 +87,7 @@ impl Subsystems {
 
         // The results go out first, because a new roster can make this node dormant.
         if has_changed {
-            self.follow_requests(cx);
+            self.route_requests(cx);
         }
         has_changed
     }

@@ -73,7 +73,7 @@ impl Sender {
     const NONE: Self = Self { incarnation: Incarnation::NONE, current: SenderState::NONE, earlier: None };
 
     /// Returns the state of the sequence to which a datagram belongs, advanced to `period`.
-    fn sequence_of(&mut self, incarnation: Incarnation, sequence: u64, period: u32) -> &mut SenderState {
+    fn advance_sequence(&mut self, incarnation: Incarnation, sequence: u64, period: u32) -> &mut SenderState {
         if incarnation > self.incarnation && sequence <= self.current.highest {
             let ended = core::mem::replace(&mut self.current, SenderState::NONE);
             let earlier = self.earlier.as_ref().map_or(SenderState::NONE, |earlier| earlier.1);
@@ -140,7 +140,7 @@ impl ReplayFilter {
 
         self.senders.insert_with(sender, || Sender::NONE);
         let stored = self.senders.get_mut(&sender).expect("the sender was just inserted");
-        let state = stored.sequence_of(incarnation, sequence, self.period);
+        let state = stored.advance_sequence(incarnation, sequence, self.period);
         let [_, oldest] = state.previous_highest;
         if sequence == state.highest && key != state.key {
             self.tags[0].insert(tag, ());
