@@ -9,12 +9,13 @@ use std::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use crate::api::action::{Action, MemberChange, Notice};
+use crate::api::action::{Action, Notice};
 use crate::api::boot::{Boot, Phase};
 use crate::api::command::{Answer, Command};
 use crate::api::config::{Config, ExtendedConfig};
 use crate::api::error::Rejected;
 use crate::api::event::Event;
+use crate::api::member::MemberChange;
 use crate::api::stats::Stats;
 use crate::base::id::{Incarnation, MemberState, NodeId, Slot};
 use crate::base::rng::{Rng, Stream};
@@ -464,15 +465,26 @@ impl Lan {
 /// Calls a subsystem directly, as node 1 at `now`. Returns the result and the counters after the call.
 pub(crate) fn with_ctx<R>(now: Time, call: impl FnOnce(&mut Ctx<'_>) -> R) -> (R, Stats) {
     let config = Config::lan("test");
+    let link = Link::new(0, NodeId(1), Incarnation::first(1), 0, config.mtu);
+    let (result, stats, _) = with_link(link, &config, now, call);
+    (result, stats)
+}
+
+/// Calls a subsystem directly, as the owner of `link`. Returns the result, the counters and the output.
+pub(crate) fn with_link<R>(
+    mut link: Link,
+    config: &Config,
+    now: Time,
+    call: impl FnOnce(&mut Ctx<'_>) -> R,
+) -> (R, Stats, Outbox) {
     let mut out = Outbox::new();
     let mut stats = Stats::default();
     let mut signals = Signals::default();
-    let mut link = Link::new(0, NodeId(1), Incarnation::first(1), 0, config.mtu);
 
     let result = call(&mut Ctx {
         extended: &ExtendedConfig::default(),
         now,
-        config: &config,
+        config,
         roots: [0; crate::transport::reconcile::TABLES],
         kv: crate::wire::KvSummary::Absent,
         out: &mut out,
@@ -482,5 +494,5 @@ pub(crate) fn with_ctx<R>(now: Time, call: impl FnOnce(&mut Ctx<'_>) -> R) -> (R
         forwarded: None,
         backoff: 1,
     });
-    (result, stats)
+    (result, stats, out)
 }

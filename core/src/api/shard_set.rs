@@ -8,8 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::id::NodeId;
 
-/// A named set of shards, and this member's part in it. Open it with
-/// [`Command::OpenShards`](crate::Command::OpenShards).
+/// A named set of shards, and this member's part in it.
+///
+/// Pass it to a handle's `spawn_shards` to run a task for each shard that this member owns. A driver of a bare
+/// [`Node`](crate::Node) uses [`Command::OpenShards`](crate::Command::OpenShards).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ShardSet {

@@ -78,6 +78,9 @@ pub use read::View;
 
 /// A received round number may exceed the highest known round by at most this amount (rule A3).
 const ROUND_JUMP_MAX: u64 = 16 * LOCK_TOKENS;
+/// After a handover, this node does not stand for half a lease, so that it does not compete with its
+/// successor.
+const HANDOVER_PAUSE_DIVISOR: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Timer {
@@ -562,7 +565,7 @@ impl Election {
     /// again.
     pub(crate) fn hand_over(&mut self, successor: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.step_down_for(successor, peers, cx);
-        self.defer_until(cx.now + cx.config.election.lease / 2, peers, cx);
+        self.defer_until(cx.now + cx.config.election.lease / HANDOVER_PAUSE_DIVISOR, peers, cx);
     }
 
     /// Returns the successor of a leader that gives up its vote. If that leader removed its own vote, the

@@ -60,6 +60,19 @@ use table::{LockTable, Requester};
 pub use crate::api::status::{LockLine, LockState};
 pub use read::View;
 
+/// A forwarder is sought once a request is unanswered for a renewal period, which is a sixth of the TTL.
+const SEARCH_SILENCE_DIVISOR: u32 = 6;
+/// Retries become urgent after a quarter of the TTL, while several still fit before the lock expires.
+const URGENT_SILENCE_DIVISOR: u32 = 4;
+/// Searches are half a retry interval apart, so that each retry can start one.
+const SEARCH_INTERVAL_DIVISOR: u32 = 30;
+/// A response within two renewal periods shows that a path to the leader works.
+const LAST_RESPONSE_DIVISOR: u32 = 3;
+/// Any datagram within one retry interval shows that the leader is reachable.
+const LAST_HEARD_DIVISOR: u32 = 15;
+/// A grant is late once it has used half a renewal period.
+const LATE_GRANT_DIVISOR: u32 = 12;
+
 /// Returns the grace period of a lock with this time to live (TTL): a third of the TTL.
 ///
 /// A holder that has lost the lock must stop its work within this period. Afterwards, the leader may grant
@@ -481,11 +494,13 @@ impl Locks {
             }
         } else if let Some(addr) = peers.receiver(leader) {
             let silence = cx.now.since(*self.unanswered_since.get_or_insert(cx.now));
-            let attempt = if silence >= ttl / 6 && self.is_search_due(leader, ttl, peers, cx.now) {
+            let attempt = if silence >= ttl / SEARCH_SILENCE_DIVISOR
+                && self.is_search_due(leader, ttl, peers, cx.now)
+            {
                 self.searches = self.searches.wrapping_add(1);
                 self.last_search_at = cx.now;
                 Attempt::Search(self.searches)
-            } else if silence >= ttl / 4 {
+            } else if silence >= ttl / URGENT_SILENCE_DIVISOR {
                 Attempt::Urgent
             } else {
                 // A grant takes two round trips, and the probes show how much they vary.
@@ -501,9 +516,9 @@ impl Locks {
     /// Whether no forwarder works. The datagrams of one retry share a search, and a leader from which
     /// anything arrives is congested rather than unreachable.
     fn is_search_due(&self, leader: NodeId, ttl: Duration, peers: Peers<'_>, now: Time) -> bool {
-        now.since(self.last_search_at) >= ttl / 30
-            && now.since(self.last_response_at) >= ttl / 3
-            && !peers.is_heard_since(leader, now - ttl / 15)
+        now.since(self.last_search_at) >= ttl / SEARCH_INTERVAL_DIVISOR
+            && now.since(self.last_response_at) >= ttl / LAST_RESPONSE_DIVISOR
+            && !peers.is_heard_since(leader, now - ttl / LAST_HEARD_DIVISOR)
     }
 
     /// Handles a request or a response.
@@ -581,7 +596,7 @@ impl Locks {
 
         // A lock's TTL starts when the request is sent, so a lock that is granted late must be renewed
         // immediately.
-        let is_old = cx.now.since(sent) > request.ttl.min(ttl) / 12;
+        let is_old = cx.now.since(sent) > request.ttl.min(ttl) / LATE_GRANT_DIVISOR;
         let previous = *request;
         let state = match request.on_response(entry, sent, ttl, cx.now) {
             ResponseOutcome::Nothing => return false,

@@ -83,6 +83,9 @@ pub use table::ROW_BYTES;
 
 /// The time that a response timeout allows for a disk flush, in addition to the round trip.
 const FLUSH_ALLOWANCE: Duration = Duration::from_millis(25);
+/// A request gets this many attempts, although the round-trip estimate stays high long after a delay has
+/// ended.
+const ATTEMPTS_MIN: u32 = 4;
 
 /// The inputs from other subsystems. [`Registers::step_if_due`] has no work to do while they stay the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -494,9 +497,8 @@ impl Registers {
             && !matches!(leave, Some(LeaveStage::RefusingUntil(_)));
         let request_timeout = cx.extended.registers.effective_timeout(cx.config);
 
-        // The estimate stays high long after a delay has ended. A request must still get several attempts.
         let estimate = peers.timeout().unwrap_or(cx.config.membership.probe_timeout);
-        let response_timeout = estimate.min(request_timeout / 4);
+        let response_timeout = estimate.min(request_timeout / ATTEMPTS_MIN);
 
         let mut env = Env {
             now: cx.now,

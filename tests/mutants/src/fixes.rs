@@ -157,7 +157,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB12"],
         patches: &[(
             "core/src/data/query.rs",
-            "estimate.min((deadline.since(cx.now) / 4)",
+            "estimate.min((deadline.since(cx.now) / ATTEMPTS_MIN)",
             "estimate.min((deadline.since(cx.now) * 1_000)",
         )],
         by: By::Unit("data::query::tests::direct::query_is_retried_in_time_after_a_long_delay_has_ended"),
@@ -165,7 +165,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-stale-round-trip-delays-register-retries",
         checks: &["CR3"],
-        patches: &[("core/src/coordination/registers.rs", "estimate.min(request_timeout / 4)", "estimate")],
+        patches: &[("core/src/coordination/registers.rs", "estimate.min(request_timeout / ATTEMPTS_MIN)", "estimate")],
         by: By::Unit(
             "coordination::registers::tests::requests::stale_round_trip_leaves_time_for_several_attempts",
         ),

@@ -86,8 +86,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CH9"],
         patches: &[(
             "core/src/coordination/requests/channel/connection.rs",
-            "(!self.backlog.is_empty() && due < Time::MAX)",
-            "(!self.backlog.is_empty() && due < Time::MAX && self.timeouts == 0)",
+            "(due < Time::MAX)",
+            "(due < Time::MAX && self.timeouts == 0)",
         )],
         by: By::Unit("coordination::requests::tests::requests_pass_a_broken_link_in_either_direction"),
     },

@@ -93,6 +93,12 @@ pub enum ElectionMode {
 }
 
 impl ElectionConfig {
+    /// Returns how long a roll call or a trial vote counts as evidence that a voter works (rule E32). It is well
+    /// below a lease, so that a roster change does not rely on a voter that has since failed.
+    pub(crate) fn roll_call_duration(&self) -> Duration {
+        self.lease / 2
+    }
+
     /// The lease of the preset `fast`.
     pub(crate) const FAST_LEASE: Duration = Duration::from_millis(1_250);
 

@@ -163,7 +163,7 @@ impl Election {
 
     /// Sends a renewal, and reports the voters that grant it or a later one (rule E32).
     pub(crate) fn call_roll(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        self.roll_call = Some((self.proposer.ticket + 1, cx.now + cx.config.election.lease / 2));
+        self.roll_call = Some((self.proposer.ticket + 1, cx.now + cx.config.election.roll_call_duration()));
         self.renew(self.next_term(peers, cx), peers, cx);
     }
 

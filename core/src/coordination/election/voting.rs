@@ -17,6 +17,9 @@ use crate::wire::{
     Capability, Election as ElectionMessage, LeaseAsk, LeaseTrailer, LeaseVote, Message, Step,
 };
 
+/// Only a voter whose lease was reduced refuses for longer than this penalty of a crashed leader.
+const USUAL_WAIT_GRANTS_MAX: u32 = 2;
+
 /// A request that this voter has received.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct IncomingRequest {
@@ -58,9 +61,8 @@ impl Election {
             ElectionMessage::LeaseVote(LeaseVote { ticket, granted, promised, wait })
                 if promised <= self.max_credible_round() =>
             {
-                // Only a voter whose lease was reduced refuses for longer than a crashed leader's penalty.
                 let wait = Duration::from_millis(wait.into());
-                if wait > settings.grant() * 2 {
+                if wait > settings.grant() * USUAL_WAIT_GRANTS_MAX {
                     self.health.on_wait_announced(cx.now + wait);
                 }
 

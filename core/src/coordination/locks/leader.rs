@@ -19,15 +19,23 @@ use crate::wire::{Lock, LockEntries, LockEntry, LockOp, LockSummary, LockTerms};
 /// The delay before the lock table is scanned for locks that have become grantable. After a failover many
 /// holders report their locks, and all reports within this delay share one scan.
 const SWEEP_DELAY: Duration = Duration::from_millis(10);
+/// The shortest wait for an unlock allows for the scheduling of a holder on a fast network.
+const UNLOCK_DELAY_MIN_DIVISOR: u32 = 250;
+/// The longest wait for an unlock is a small part of a lease, because it delays the next leader.
+const UNLOCK_DELAY_MAX_DIVISOR: u32 = 10;
+/// The first sweep waits an eighth of a lease, by when running holders have claimed their locks.
+const FIRST_SWEEP_DIVISOR: u32 = 8;
 
 /// The responses to send, grouped by requesting process and send time.
 type Responses = BTreeMap<Requester, Batches>;
 
-/// Returns the time within which an unlock normally follows the confirmation of a claim. The minimum allows for
-/// the scheduling of a holder on a fast network.
+/// Returns the time within which an unlock normally follows the confirmation of a claim.
 fn unlock_delay_max(peers: Peers<'_>, cx: &Ctx<'_>) -> Duration {
     let lease = cx.config.election.lease;
-    peers.timeout().map_or(lease, |timeout| timeout * 2).clamp(lease / 250, lease / 10)
+    peers
+        .timeout()
+        .map_or(lease, |timeout| timeout * 2)
+        .clamp(lease / UNLOCK_DELAY_MIN_DIVISOR, lease / UNLOCK_DELAY_MAX_DIVISOR)
 }
 
 impl Locks {
@@ -47,8 +55,7 @@ impl Locks {
                 self.table.counters.shorten_inherited(age.unwrap_or_default(), cx.now);
                 self.is_closing = false;
 
-                // Running holders have claimed their locks by the first sweep.
-                self.reports_wait_at = cx.now + cx.config.election.lease / 8;
+                self.reports_wait_at = cx.now + cx.config.election.lease / FIRST_SWEEP_DIVISOR;
                 self.deadlines.arm(Timer::Sweep, self.reports_wait_at, cx.now);
             }
             None if self.finishes_unlocks(cx.now) => {}

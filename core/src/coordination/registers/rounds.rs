@@ -21,6 +21,8 @@ use crate::base::time::Time;
 const ACCEPT_ENTRY_BYTES: usize = 1_000;
 /// The approximate overhead of a datagram with an `Accept`.
 const ACCEPT_OVERHEAD_BYTES: usize = 200;
+/// A replica that is stuck for half a lease, the length of a roll call, no longer counts as working.
+const STUCK_DIVISOR: u32 = 2;
 
 /// A leader's record of one replica.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -206,7 +208,7 @@ impl Rounds {
         let status = follower.latest_ack.as_ref()?.status;
         let stamp = status.current_stamp();
 
-        let keeps_up = follower.stuck_since.is_none_or(|since| now < since + lease / 2);
+        let keeps_up = follower.stuck_since.is_none_or(|since| now < since + lease / STUCK_DIVISOR);
         let works = keeps_up && boot == Some(status.process.boot) && stamp.ballot == self.ballot;
         works.then_some(Progress {
             process: status.process,

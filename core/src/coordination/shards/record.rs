@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::extension::Extension;
-use crate::api::action::Member;
+use crate::api::member::Member;
 use crate::api::register::Fence;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::limits::SHARDS_MAX;

@@ -76,6 +76,8 @@ const TASK_RETENTION: Duration = Duration::from_secs(10);
 const COMPACT_TASKS_MAX: usize = 16;
 /// The delay before the completion of a forward task is acknowledged a second time.
 const ACK_REPEAT_DELAY: Duration = Duration::from_millis(3);
+/// A relay tree is up to three round trips deep.
+const TREE_ROUND_TRIPS: u32 = 3;
 
 /// Identifies a received forward task by the member that delegated it and by its tag.
 type Key = (NodeId, u32);
@@ -530,8 +532,8 @@ impl Relay {
                 self.window.on_late(task.offset, bcx.cx.now);
             }
 
-            // A relay tree is up to three round trips deep.
-            let in_transit = bcx.peers.timeout().unwrap_or_default().max(self.window.longest_distance()) * 3;
+            let in_transit = bcx.peers.timeout().unwrap_or_default().max(self.window.longest_distance())
+                * TREE_ROUND_TRIPS;
             let waited = bcx.cx.now.since(since).saturating_sub(in_transit);
             self.window.close(task.offset, len, waited, bcx.settings().pending_bytes_max as usize);
         }

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::{NodeStatus, Quorum, QuorumState, Reason, Roster, RosterVersion, Seat, Timer, has_left};
-use crate::api::action::Member;
 use crate::api::boot::Phase;
 use crate::api::life::Life;
+use crate::api::member::Member;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::membership::swim::Membership;

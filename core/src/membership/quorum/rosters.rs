@@ -48,7 +48,7 @@ use roll_call::RollCall;
 use trial::Trial;
 
 pub(crate) use local::LocalRoster;
-pub(crate) use replicas::RegisterReplicas;
+pub(crate) use replicas::{RegisterInput, RegisterReplicas};
 pub(crate) use roll_call::Evidence;
 pub(crate) use trial::Unfitness;
 
@@ -69,7 +69,7 @@ pub(super) enum Timer {
 
 /// A roster change that has not yet been passed to membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum RosterEvent {
+enum RosterEvent {
     /// This node made the change.
     Local,
     /// The change came from another member, from the disk or from a timer.
@@ -86,7 +86,7 @@ pub(crate) struct Rosters {
     stores_register_use: bool,
     /// The roster that the local record advertises.
     advertised: RosterRef,
-    pub(crate) pending_event: Option<RosterEvent>,
+    pending_event: Option<RosterEvent>,
     /// Whether the quorum state must be recomputed.
     pub(super) has_changed: bool,
     /// The time at which this node becomes dormant, if its domain is inactive.
@@ -103,10 +103,11 @@ pub(crate) struct Rosters {
     led_change: RosterVersion,
     /// With leases, the fencing token under which this node last published a roster.
     pub(super) last_publish_token: u64,
-    /// The replica set of the registers. It is updated before each event that can change the voters.
-    pub(crate) register_replicas: RegisterReplicas,
-    /// Whether the registers still need this node's copy. It is updated while the node gives up its vote.
-    pub(crate) is_register_replica: bool,
+    /// The latest [`RegisterInput::replicas`]. It is stale unless this node holds the lease.
+    register_replicas: RegisterReplicas,
+    /// The latest [`RegisterInput::is_replica`]. It is stale unless this node is giving up its vote.
+    is_register_replica: bool,
+    /// The recent roll calls for changes of the current roster. A new roster clears them.
     roll_calls: Vec<RollCall>,
     /// The latest trials, newest first, with at most one for each member.
     trials: Vec<Trial>,
@@ -205,6 +206,17 @@ impl Rosters {
         self.deadlines.arm(Timer::Dormancy, until, cx.now);
     }
 
+    pub(crate) fn on_register_input(&mut self, input: RegisterInput) {
+        self.is_register_replica = input.is_replica.unwrap_or(self.is_register_replica);
+        if let Some(replicas) = input.replicas {
+            self.register_replicas = replicas;
+        }
+    }
+
+    pub(crate) const fn has_update(&self) -> bool {
+        self.pending_event.is_some()
+    }
+
     /// Takes the roster change that membership has yet to apply. If `durable` is set, the local record
     /// advertises a version only once it is on disk, because the leader assumes that advertised versions are
     /// durable (rule E2).
@@ -294,7 +306,7 @@ impl Rosters {
         }
     }
 
-    /// Reacts to changes of the members and their rosters.
+    /// Verifies, confirms, stores and commits the roster as far as the view allows, and schedules vote removals.
     pub(super) fn verify_and_store(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         self.try_verify(peers, cx);
         self.try_confirm(peers, cx);

@@ -7,7 +7,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::action::MemberChange;
+use crate::api::member::MemberChange;
 use crate::base::id::{Incarnation, MemberState};
 use crate::wire::Record;
 

@@ -35,20 +35,22 @@ pub use crate::api::admin::{AdminError, AdminOp, AdminRequest, AdminResponse, Re
 const JOBS_MAX: usize = 8;
 
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(1);
+/// The backoff stops far below half a lease, because the voters' responses expire after that time.
+const RETRIES_PER_LEASE: u32 = 16;
 
 /// What the sender of a request knows about the cluster.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Surroundings {
-    pub(crate) me: NodeId,
+struct Surroundings {
+    me: NodeId,
     /// The leader, if there is one and its release accepts forwarded commands.
-    pub(crate) leader: Option<NodeId>,
+    leader: Option<NodeId>,
     /// Whether only the leader may change the roster.
-    pub(crate) has_leases: bool,
+    has_leases: bool,
 }
 
 /// Returns where a request runs. Without a usable leader it runs locally, where the refusal explains what is
 /// missing.
-pub(crate) fn destination(request: &AdminRequest, surroundings: Surroundings) -> Destination {
+fn destination(request: &AdminRequest, surroundings: Surroundings) -> Destination {
     let is_forced = matches!(request.op, AdminOp::ChangeRoster(RosterChange::Force(_)));
     let needs_leader = surroundings.has_leases && !is_forced;
 
@@ -61,15 +63,15 @@ pub(crate) fn destination(request: &AdminRequest, surroundings: Surroundings) ->
 
 /// An operation that this node has taken, and has not answered yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Job {
-    pub(crate) id: RequestId,
-    pub(crate) op: AdminOp,
-    pub(crate) destination: Destination,
-    pub(crate) stage: Stage,
+struct Job {
+    id: RequestId,
+    op: AdminOp,
+    destination: Destination,
+    stage: Stage,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) enum Stage {
+enum Stage {
     /// The next attempt is due at this time, and follows the previous one by `delay`.
     Attempt { at: Time, delay: Duration },
     /// The registers have accepted the recovery.
@@ -79,23 +81,16 @@ pub(crate) enum Stage {
 }
 
 impl Job {
-    pub(crate) const fn new(id: RequestId, op: AdminOp, destination: Destination, now: Time) -> Self {
+    const fn new(id: RequestId, op: AdminOp, destination: Destination, now: Time) -> Self {
         Self { id, op, destination, stage: Stage::Attempt { at: now, delay: Duration::ZERO } }
     }
 
     /// Schedules another attempt if the rejection is temporary and there is time before `expires_at`. Returns
     /// whether it has.
-    pub(crate) fn retry(
-        &mut self,
-        rejected: &Rejected,
-        expires_at: Time,
-        config: &Config,
-        now: Time,
-    ) -> bool {
+    fn retry(&mut self, rejected: &Rejected, expires_at: Time, config: &Config, now: Time) -> bool {
         let Stage::Attempt { delay, .. } = self.stage else { return false };
 
-        // The backoff stops far below half a lease, because the voters' responses expire after that time.
-        let delay = (delay * 2).min(config.election.lease / 16).max(FIRST_RETRY_DELAY);
+        let delay = (delay * 2).min(config.election.lease / RETRIES_PER_LEASE).max(FIRST_RETRY_DELAY);
         self.stage = Stage::Attempt { at: now + delay, delay };
         matches!(rejected, Rejected::RosterUnsettled | Rejected::AwaitingVoters) && now + delay < expires_at
     }
@@ -106,9 +101,10 @@ impl Job {
 pub(crate) struct Admin {
     /// The member to which this node's open requests for the leader go.
     pub(crate) leader: Option<NodeId>,
-    pub(crate) jobs: Vec<Job>,
+    /// At most [`JOBS_MAX`], in the order in which they were taken.
+    jobs: Vec<Job>,
     /// The open commands of this node's application.
-    pub(crate) procedures: Vec<Procedure>,
+    procedures: Vec<Procedure>,
 }
 
 impl Admin {
@@ -133,7 +129,7 @@ impl Admin {
         procedure.wait.as_ref().map(|wait| wait.reason.as_str())
     }
 
-    pub(crate) const fn has_room(&self) -> bool {
+    const fn has_room(&self) -> bool {
         self.jobs.len() < JOBS_MAX
     }
 

@@ -2,10 +2,10 @@
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "the other layers handle the remaining events")]
 
-use super::Subsystems;
 use super::layers::{CoordinationLayer, Present};
 use super::leave::{Leave, LeaveStep};
 use super::upper::UpperLayers;
+use super::{Subsystems, Work};
 use crate::api::boot::{Boot, Phase};
 use crate::api::command::{Answer, Command};
 use crate::api::config::ElectionMode;
@@ -13,7 +13,7 @@ use crate::api::error::{ConfigError, Rejected};
 use crate::base::id::Slot;
 use crate::coordination::requests::Destination;
 use crate::coordination::shards::{Services, Shards};
-use crate::membership::quorum::{Evidence, RosterChange};
+use crate::membership::quorum::{Evidence, RegisterInput, RosterChange};
 use crate::membership::swim::Peers;
 use crate::transport::context::{Ctx, Signal};
 use crate::transport::reconcile::Peer;
@@ -209,7 +209,7 @@ impl CoordinationLayer for Present {
         node.upper.get_mut().requests.flush(node.membership.peers(), cx);
     }
 
-    fn advance_admin(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) -> bool {
+    fn advance_admin(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) -> Work {
         node.advance_admin(cx)
     }
 
@@ -217,42 +217,42 @@ impl CoordinationLayer for Present {
         upper.election.step_down(peers, cx);
     }
 
-    fn leave(&self, node: &mut Subsystems, step: LeaveStep, cx: &mut Ctx<'_>) -> bool {
+    fn leave(&self, node: &mut Subsystems, step: LeaveStep, cx: &mut Ctx<'_>) -> Work {
         let peers = node.membership.peers();
         let upper = node.upper.get_mut();
         match step {
             LeaveStep::Poll => {
                 node.route_requests(cx);
                 node.step_registers(cx);
-                false
+                Work::Done
             }
             LeaveStep::DrainShards => {
                 node.with_active_shards(Shards::drain, cx);
-                !node.upper.get().shards.are_drained()
+                Work::pending_if(!node.upper.get().shards.are_drained())
             }
-            LeaveStep::ReleaseLocks => upper.expire_locks(cx).begin_leave(peers, cx),
+            LeaveStep::ReleaseLocks => Work::pending_if(upper.expire_locks(cx).begin_leave(peers, cx)),
             LeaveStep::FinishRequests => {
                 let has_register_requests = upper.registers.begin_leave();
                 let (requests, services) = upper.request_services(peers);
-                requests.begin_leave(&services, cx) || has_register_requests
+                Work::pending_if(requests.begin_leave(&services, cx) || has_register_requests)
             }
             LeaveStep::ReleaseLease => {
                 upper.expire_locks(cx).on_stopped(peers, cx);
                 upper.prepare_handover(cx);
                 upper.election.step_down(peers, cx);
-                upper.election.delays_release()
+                Work::pending_if(upper.election.delays_release())
             }
             LeaveStep::Finish => {
                 upper.election.send_delayed_release(peers, cx);
                 if peers.phase() == Phase::Running {
                     upper.election.save_state(peers, cx);
                 }
-                false
+                Work::Done
             }
             LeaveStep::RejectUnsent => {
                 let (requests, services) = upper.request_services(peers);
                 requests.reject_unsent(&services, cx);
-                false
+                Work::Done
             }
         }
     }
@@ -371,14 +371,13 @@ impl UpperLayers {
     /// Passes the replica set of the registers to the roster, which may be about to change.
     fn pass_replicas_to_roster(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         let me = self.quorum.rosters.local.me;
-        if peers.gives_up_vote(me) {
-            self.quorum.rosters.is_register_replica = self.registers.replica_set().contains(&me);
-        }
-
-        if self.lease(cx).is_some() {
+        let is_replica = peers.gives_up_vote(me).then(|| self.registers.replica_set().contains(&me));
+        let replicas = self.lease(cx).map(|_| {
             let (registers, services) = self.register_services(peers);
-            self.quorum.rosters.register_replicas = registers.replicas(services, cx.config, cx.now);
-        }
+            registers.replicas(services, cx.config, cx.now)
+        });
+
+        self.quorum.rosters.on_register_input(RegisterInput { is_replica, replicas });
     }
 
     fn lock(

@@ -8,9 +8,9 @@ use core::panic::RefUnwindSafe;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::Subsystems;
 use super::leave::LeaveStep;
 use super::upper::UpperLayers;
+use super::{Subsystems, Work};
 use crate::api::boot::Boot;
 use crate::api::command::{Answer, Command};
 use crate::api::config::{Config, ElectionMode};
@@ -218,9 +218,9 @@ pub(super) trait DataLayer: Sync + RefUnwindSafe {
     /// Issues the delayed writes of a node that stops without a leave.
     fn persist(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}
 
-    /// Starts to hand over the KV store. Returns whether the leave must wait for that.
-    fn begin_hand_over(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) -> bool {
-        false
+    /// Starts to hand over the KV store. The leave must wait for pending work.
+    fn begin_hand_over(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) -> Work {
+        Work::Done
     }
 
     fn close_hand_over(&self, upper: &mut UpperLayers, cx: &mut Ctx<'_>) {}
@@ -268,7 +268,7 @@ pub(super) trait CoordinationLayer: Sync + RefUnwindSafe {
 
     fn on_stored(&self, node: &mut Subsystems, slot: Slot, serial: u64, cx: &mut Ctx<'_>) {}
 
-    /// Creates the first roster from the named voters, once enough of them are running.
+    /// Schedules the creation of the first roster from the named voters, once enough of them are running.
     fn schedule_first_roster(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}
 
     /// Lets the election, the registers and the locks react to the event.
@@ -280,15 +280,15 @@ pub(super) trait CoordinationLayer: Sync + RefUnwindSafe {
         node.upper.get_mut().queries.take_request_events();
     }
 
-    /// Advances the administrative requests. Returns whether other subsystems may have changed.
-    fn advance_admin(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) -> bool {
-        false
+    /// Advances the administrative requests. Work is pending if other subsystems must react.
+    fn advance_admin(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) -> Work {
+        Work::Done
     }
 
     fn step_down(&self, upper: &mut UpperLayers, peers: Peers<'_>, cx: &mut Ctx<'_>) {}
 
-    /// Performs a step of a leave or a stop. Returns whether the leave must wait for it.
-    fn leave(&self, node: &mut Subsystems, step: LeaveStep, cx: &mut Ctx<'_>) -> bool {
-        false
+    /// Performs a step of a leave or a stop. The leave must wait for pending work.
+    fn leave(&self, node: &mut Subsystems, step: LeaveStep, cx: &mut Ctx<'_>) -> Work {
+        Work::Done
     }
 }

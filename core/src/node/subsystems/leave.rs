@@ -14,7 +14,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Subsystems;
+use super::{Subsystems, Work};
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
 use crate::api::error::Rejected;
@@ -27,6 +27,14 @@ const FINAL_LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUESTS_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The longest wait for the unlocks of other members. Those that keep running keep their locks.
 const UNLOCKS_WAIT_MAX: Duration = Duration::from_millis(500);
+/// Draining and unlocking leave a quarter of the time, so that a stuck task cannot starve the later stages.
+const RELEASE_RESERVE_DIVISOR: u32 = 4;
+/// The KV handover leaves only a fifth of the time, because the later stages send little data.
+const HAND_OVER_RESERVE_DIVISOR: u32 = 5;
+/// A shard waits half of the time for a successor, so that its last writes still fit into the stage.
+const SUCCESSOR_WAIT_DIVISOR: u32 = 2;
+/// Each of the last three stages takes at most half of the time, so that some remains for the announcement.
+const FINAL_WAIT_DIVISOR: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Stage {
@@ -61,6 +69,7 @@ pub(super) enum LeaveStep {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Leave {
     stage: Stage,
+    /// Never later than `deadline`, which is the end of the whole leave.
     stage_deadline: Time,
     deadline: Time,
 }
@@ -70,11 +79,11 @@ impl Leave {
     fn new(stage: Stage, within: Duration, now: Time) -> Self {
         let reserved = match stage {
             Stage::RemovingVote => FINAL_LEAVE_TIMEOUT,
-            Stage::DrainingShards | Stage::ReleasingLocks => within / 4,
-            Stage::HandingOverKv => within / 5,
-            Stage::FinishingRequests => within - REQUESTS_WAIT_MAX.min(within / 2),
-            Stage::AwaitingUnlocks => within - UNLOCKS_WAIT_MAX.min(within / 2),
-            Stage::ReleasingLease => within / 2,
+            Stage::DrainingShards | Stage::ReleasingLocks => within / RELEASE_RESERVE_DIVISOR,
+            Stage::HandingOverKv => within / HAND_OVER_RESERVE_DIVISOR,
+            Stage::FinishingRequests => within - REQUESTS_WAIT_MAX.min(within / FINAL_WAIT_DIVISOR),
+            Stage::AwaitingUnlocks => within - UNLOCKS_WAIT_MAX.min(within / FINAL_WAIT_DIVISOR),
+            Stage::ReleasingLease => within / FINAL_WAIT_DIVISOR,
         };
         Self { stage, stage_deadline: now + within.saturating_sub(reserved), deadline: now + within }
     }
@@ -125,12 +134,11 @@ impl Subsystems {
             return self.release_lease(within, cx);
         }
 
-        if !self.leave_step(LeaveStep::DrainShards, cx) {
+        if self.leave_step(LeaveStep::DrainShards, cx) == Work::Done {
             return self.release_locks(within, cx);
         }
 
-        // A shard without a successor must still get time for its last writes before the stage ends.
-        self.upper.get_mut().shards.release_all_at(cx.now + within / 2, cx.now);
+        self.upper.get_mut().shards.release_all_at(cx.now + within / SUCCESSOR_WAIT_DIVISOR, cx.now);
         self.enter(Stage::DrainingShards, within, cx)
     }
 
@@ -147,13 +155,13 @@ impl Subsystems {
         Answer::Done
     }
 
-    /// Performs a step in the coordination layer. Returns whether the leave must wait for it.
-    fn leave_step(&mut self, step: LeaveStep, cx: &mut Ctx<'_>) -> bool {
+    /// Performs a step in the coordination layer. The leave must wait for pending work.
+    fn leave_step(&mut self, step: LeaveStep, cx: &mut Ctx<'_>) -> Work {
         self.layers.coordination.leave(self, step, cx)
     }
 
     fn release_locks(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        if self.leave_step(LeaveStep::ReleaseLocks, cx) {
+        if self.leave_step(LeaveStep::ReleaseLocks, cx) == Work::Pending {
             return self.enter(Stage::ReleasingLocks, within, cx);
         }
         self.hand_over_kv(within, cx)
@@ -161,7 +169,7 @@ impl Subsystems {
 
     /// Hands over the KV store, including the final writes made under shards and locks.
     fn hand_over_kv(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        if !within.is_zero() && self.layers.data.begin_hand_over(self, cx) {
+        if !within.is_zero() && self.layers.data.begin_hand_over(self, cx) == Work::Pending {
             return self.enter(Stage::HandingOverKv, within, cx);
         }
         self.await_unlocks(within, cx)
@@ -178,7 +186,7 @@ impl Subsystems {
 
     /// Lets the requests to shards and registers finish, so that none has an unknown outcome.
     fn finish_requests(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
-        if !within.is_zero() && self.leave_step(LeaveStep::FinishRequests, cx) {
+        if !within.is_zero() && self.leave_step(LeaveStep::FinishRequests, cx) == Work::Pending {
             return self.enter(Stage::FinishingRequests, within, cx);
         }
         self.release_lease(within, cx)
@@ -186,7 +194,7 @@ impl Subsystems {
 
     fn release_lease(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
         let may_wait = !within.is_zero() && self.is_running();
-        if self.leave_step(LeaveStep::ReleaseLease, cx) && may_wait {
+        if self.leave_step(LeaveStep::ReleaseLease, cx) == Work::Pending && may_wait {
             self.upper.get_mut().election.stop_standing();
             return self.enter(Stage::ReleasingLease, within, cx);
         }

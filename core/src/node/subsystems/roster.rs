@@ -73,7 +73,7 @@ impl Subsystems {
 
     /// Applies a pending roster change to membership.
     pub(super) fn apply_roster(&mut self, cx: &mut Ctx<'_>) {
-        if self.upper.get().quorum.rosters.pending_event.is_none() {
+        if !self.upper.get().quorum.rosters.has_update() {
             return;
         }
 

@@ -8,9 +8,10 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::ops::Range;
 
-use crate::api::action::{Action, Member, MemberChange, Notice};
+use crate::api::action::{Action, Notice};
 use crate::api::command::Answer;
 use crate::api::error::Rejected;
+use crate::api::member::{Member, MemberChange};
 use crate::base::id::{Incarnation, MemberState, MessageId, NodeId, Slot};
 use crate::base::limits::MTU_MIN;
 use crate::wire::{Record, RecordParts};

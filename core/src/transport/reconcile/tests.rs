@@ -11,11 +11,10 @@ use super::tree::{LIST_MAX, Step};
 use super::*;
 use crate::api::action::Action;
 use crate::api::config::Config;
-use crate::api::stats::Stats;
 use crate::base::id::{Incarnation, hash64};
 use crate::base::time::Time;
-use crate::transport::context::{Ctx, Signals};
-use crate::transport::link::{Link, Outbox};
+use crate::transport::context::Ctx;
+use crate::transport::link::Link;
 use crate::wire::{self, Gossip, KeyRange, Message, Purpose, SUB_RANGES, State, States};
 
 proptest! {
@@ -216,25 +215,8 @@ impl Side {
     /// Runs `call` with a context, and returns the datagrams that it sent.
     fn with(&mut self, now: Time, call: impl FnOnce(&mut Self, &mut Ctx<'_>)) -> Vec<Vec<u8>> {
         let config = Config::lan("test");
-        let mut out = Outbox::new();
-        let mut stats = Stats::default();
-        let mut signals = Signals::default();
-        let mut link = Link::new(0, self.id, Incarnation::first(1), 0, config.mtu);
-        let mut cx = Ctx {
-            extended: &crate::api::config::ExtendedConfig::default(),
-            now,
-            config: &config,
-            roots: [0; TABLES],
-            kv: wire::KvSummary::Absent,
-            out: &mut out,
-            stats: &mut stats,
-            link: &mut link,
-            signals: &mut signals,
-            forwarded: None,
-            backoff: 1,
-        };
-
-        call(self, &mut cx);
+        let link = Link::new(0, self.id, Incarnation::first(1), 0, config.mtu);
+        let ((), _, mut out) = crate::lan::with_link(link, &config, now, |cx| call(self, cx));
         out.finish();
 
         let bytes =

@@ -80,6 +80,7 @@ struct Partial {
     /// Room for the whole message, or only for its head.
     bytes: Vec<u8>,
     count: u8,
+    /// How many of the `count` pieces have not arrived.
     missing: u8,
     deadline: Time,
     cost: usize,

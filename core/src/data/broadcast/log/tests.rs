@@ -5,10 +5,8 @@ use alloc::vec::Vec;
 
 use super::*;
 use crate::api::config::Config;
-use crate::api::stats::Stats;
 use crate::base::limits::ABSENT_MAX;
-use crate::transport::context::Signals;
-use crate::transport::link::{Link, Outbox};
+use crate::transport::link::Link;
 use crate::wire::encode_item;
 
 const ME: NodeId = NodeId(1);
@@ -30,25 +28,8 @@ impl Harness {
     }
 
     fn with<R>(&mut self, call: impl FnOnce(&mut Log, &Ctx<'_>) -> R) -> R {
-        let mut out = Outbox::new();
-        let mut stats = Stats::default();
-        let mut signals = Signals::default();
-        let mut link = Link::new(0, ME, Incarnation { epoch: 7, counter: 0 }, 0, 1_400);
-        let cx = Ctx {
-            extended: &crate::api::config::ExtendedConfig::default(),
-            now: self.now,
-            config: &self.config,
-            roots: [0; crate::transport::reconcile::TABLES],
-            kv: crate::wire::KvSummary::Absent,
-            out: &mut out,
-            stats: &mut stats,
-            link: &mut link,
-            signals: &mut signals,
-            forwarded: None,
-            backoff: 1,
-        };
-
-        call(&mut self.log, &cx)
+        let link = Link::new(0, ME, Incarnation { epoch: 7, counter: 0 }, 0, 1_400);
+        crate::lan::with_link(link, &self.config, self.now, |cx| call(&mut self.log, cx)).0
     }
 
     /// Evicts as a node whose only live peer is [`OTHER`].

@@ -11,6 +11,15 @@ use crate::base::limits::REPLICAS_MAX;
 use crate::base::time::Time;
 use crate::membership::swim::Peers;
 
+/// What the roster learns from the registers before each event that can change the voters. The roster keeps its
+/// previous value for a field that is `None`.
+pub(crate) struct RegisterInput {
+    /// Whether the registers still need this node's copy. Present while the node gives up its vote.
+    pub(crate) is_replica: Option<bool>,
+    /// Present while this node holds the lease.
+    pub(crate) replicas: Option<RegisterReplicas>,
+}
+
 /// The members that store the registers, as the leader knows them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum RegisterReplicas {

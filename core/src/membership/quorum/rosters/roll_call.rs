@@ -53,7 +53,7 @@ impl Rosters {
         let me = self.local.me;
         let next_voters: Vec<NodeId> = next.usable_voters().collect();
         let lease = cx.config.election.lease;
-        let is_open = |call: &RollCall| cx.now < call.started_at + lease / 2;
+        let is_open = |call: &RollCall| cx.now < call.started_at + cx.config.election.roll_call_duration();
         self.roll_calls.retain(|call| cx.now < call.started_at + lease * REMEMBERED_LEASES);
 
         let latest = self.roll_calls.iter().find(|call| call.next_voters == next_voters);
@@ -63,7 +63,7 @@ impl Rosters {
 
         let entries_from = match (call, latest) {
             (Some(call), _) => call.entries_from,
-            (None, Some(_)) => cx.now - lease / 2,
+            (None, Some(_)) => cx.now - cx.config.election.roll_call_duration(),
             (None, None) => cx.now,
         };
         if responses > next.voters().count() / 2

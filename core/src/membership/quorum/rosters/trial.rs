@@ -64,6 +64,7 @@ impl fmt::Display for Unfitness {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Trial {
     id: NodeId,
+    /// The member's process. Its vote does not count for a later process.
     boot: Option<u64>,
     ticket: u64,
     asked_at: Option<Time>,
@@ -109,7 +110,11 @@ impl Rosters {
     /// Returns whether a member's current process has cast a recent trial vote, and otherwise asks for one.
     fn poll_trial(&mut self, id: NodeId, evidence: Evidence, peers: Peers<'_>, cx: &mut Ctx<'_>) -> bool {
         let lease = cx.config.election.lease;
-        let valid_for = if evidence == Evidence::RollCall { lease / 2 } else { lease * REMEMBERED_LEASES };
+        let valid_for = if evidence == Evidence::RollCall {
+            cx.config.election.roll_call_duration()
+        } else {
+            lease * REMEMBERED_LEASES
+        };
         let is_current = |trial: &Trial| {
             trial.boot == peers.boot_of(id)
                 && trial.voted_at.or(trial.asked_at).is_some_and(|at| cx.now < at + valid_for)
@@ -159,6 +164,6 @@ impl Rosters {
     /// Returns the member whose trial vote the latest change is waiting for.
     pub(crate) fn awaited_trial(&self, config: &Config, now: Time) -> Option<NodeId> {
         let trial = self.trials.first().filter(|trial| trial.voted_at.is_none())?;
-        (now < trial.asked_at? + config.election.lease / 2).then_some(trial.id)
+        (now < trial.asked_at? + config.election.roll_call_duration()).then_some(trial.id)
     }
 }

@@ -3,8 +3,9 @@
 use core::ops::Range;
 
 use super::support::{deliver, live_and_gone, record, table, verdict};
-use crate::api::action::{MemberChange, Notice};
+use crate::api::action::Notice;
 use crate::api::command::{Broadcast, Command};
+use crate::api::member::MemberChange;
 use crate::base::id::{Incarnation, Rank};
 use crate::lan::{Lan, addr, boot};
 use crate::membership::quorum::{Roster, RosterChange, Seat};

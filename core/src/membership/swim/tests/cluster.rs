@@ -3,10 +3,11 @@
 
 use core::time::Duration;
 
-use crate::api::action::{MemberChange, Notice};
+use crate::api::action::Notice;
 use crate::api::command::{Admission, Command};
 use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
+use crate::api::member::MemberChange;
 use crate::base::id::Incarnation;
 use crate::lan::{Lan, addr, boot};
 use crate::membership::swim::*;

@@ -4,9 +4,10 @@ use core::time::Duration;
 use std::vec;
 
 use super::support::{forged_datagram, record, traffic_to_victim};
-use crate::api::action::{Action, MemberChange, Notice};
+use crate::api::action::{Action, Notice};
 use crate::api::command::Command;
 use crate::api::event::Event;
+use crate::api::member::MemberChange;
 use crate::base::id::{Incarnation, Rank};
 use crate::base::rng::Stream;
 use crate::lan::{Lan, addr, boot};

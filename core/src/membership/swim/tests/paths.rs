@@ -31,7 +31,7 @@ fn alive(lan: &Lan, observer: u64, id: u64) -> bool {
 /// Returns whether no member was ever reported as Down.
 fn nobody_went_down(lan: &Lan) -> bool {
     !lan.notices.iter().any(|(_, notice)| {
-        matches!(notice, Notice::Member { change: crate::api::action::MemberChange::Down, .. })
+        matches!(notice, Notice::Member { change: crate::api::member::MemberChange::Down, .. })
     })
 }
 
@@ -122,7 +122,7 @@ fn suspicions_of(lan: &Lan, id: u64) -> usize {
     lan.nodes
         .keys()
         .flat_map(changes_at)
-        .filter(|change| *change == crate::api::action::MemberChange::Suspected)
+        .filter(|change| *change == crate::api::member::MemberChange::Suspected)
         .count()
 }
 

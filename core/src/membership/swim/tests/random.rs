@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use std::string::{String, ToString as _};
 use std::vec;
 
-use crate::api::action::{MemberChange, Notice};
+use crate::api::action::Notice;
 use crate::api::command::{Admission, Command};
 use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
+use crate::api::member::MemberChange;
 use crate::base::rng::Stream;
 use crate::lan::{Lan, addr};
 use crate::membership::swim::*;

@@ -4,10 +4,11 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::support::{converged, datagram, table, verdict};
-use crate::api::action::{Action, MemberChange, Notice};
+use crate::api::action::{Action, Notice};
 use crate::api::command::{Admission, Command};
 use crate::api::config::Hearsay;
 use crate::api::event::Event;
+use crate::api::member::MemberChange;
 use crate::base::id::Incarnation;
 use crate::lan::{Lan, addr, with_ctx};
 use crate::membership::quorum::{Roster, RosterChange, Seat};

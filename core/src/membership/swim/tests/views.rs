@@ -5,10 +5,11 @@ use std::vec;
 
 use super::support::{converged, deliver, record, table, verdict};
 use super::suspicion::flap;
-use crate::api::action::{Action, MemberChange, Notice};
+use crate::api::action::{Action, Notice};
 use crate::api::command::{Admission, Command};
 use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
+use crate::api::member::MemberChange;
 use crate::base::id::{Incarnation, Rank};
 use crate::lan::{Lan, addr, boot};
 use crate::membership::swim::*;

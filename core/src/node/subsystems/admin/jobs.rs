@@ -10,7 +10,7 @@ use crate::api::roster::{RosterChange, RosterVersion};
 use crate::base::id::NodeId;
 use crate::coordination::requests::Destination;
 use crate::membership::quorum::Evidence;
-use crate::node::subsystems::{Explainer, Subsystems};
+use crate::node::subsystems::{Explainer, Subsystems, Work};
 use crate::transport::context::Ctx;
 
 /// What a job has achieved in one event.
@@ -71,11 +71,11 @@ impl Subsystems {
         has_changed
     }
 
-    /// Takes the waiting requests, and advances the jobs. Returns whether other subsystems may have changed.
-    pub(in crate::node::subsystems) fn advance_admin(&mut self, cx: &mut Ctx<'_>) -> bool {
+    /// Takes the waiting requests, and advances the jobs. Work is pending if other subsystems must react.
+    pub(in crate::node::subsystems) fn advance_admin(&mut self, cx: &mut Ctx<'_>) -> Work {
         let upper = self.upper.get();
         if upper.admin.is_idle() && !upper.requests.has_admin_work() {
-            return false;
+            return Work::Done;
         }
 
         let mut has_changed = self.update_admin_leader(cx);
@@ -89,7 +89,7 @@ impl Subsystems {
         if has_changed {
             self.route_requests(cx);
         }
-        has_changed
+        Work::pending_if(has_changed)
     }
 
     fn take_admin_requests(&mut self, cx: &Ctx<'_>) -> bool {

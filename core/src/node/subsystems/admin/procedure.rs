@@ -14,9 +14,9 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 
 /// The maximum number of open commands. Each event visits all of them.
-pub(crate) const PROCEDURES_MAX: usize = 1_024;
+pub(super) const PROCEDURES_MAX: usize = 1_024;
 
-pub(crate) const ELECTION: &str = "no leader is elected yet";
+pub(super) const ELECTION: &str = "no leader is elected yet";
 
 const FIRST_DELAY: Duration = Duration::from_millis(20);
 /// The backoff ends at this many attempts in a lease, so that it adds little to an election.
@@ -26,29 +26,29 @@ const RESERVE_DIVISOR: u32 = 10;
 
 /// A command that has no result yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Procedure {
+pub(super) struct Procedure {
     /// The id that the application knows.
-    pub(crate) id: RequestId,
-    pub(crate) request: AdminRequest,
-    pub(crate) started_at: Time,
-    pub(crate) goal: Goal,
-    pub(crate) state: State,
+    pub(super) id: RequestId,
+    pub(super) request: AdminRequest,
+    pub(super) started_at: Time,
+    pub(super) goal: Goal,
+    pub(super) state: State,
     /// Whether the open request goes to whichever member leads.
-    pub(crate) is_for_leader: bool,
+    pub(super) is_for_leader: bool,
     /// The cause of the latest pause.
-    pub(crate) wait: Option<Wait>,
+    pub(super) wait: Option<Wait>,
     delay: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum State {
+pub(super) enum State {
     Sent(RequestId),
     PausedUntil(Time),
 }
 
 /// What a procedure does, and how far it has come.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Goal {
+pub(super) enum Goal {
     /// One operation, which is repeated only after a refusal.
     Single,
     StopCheck(StopCheck),
@@ -56,31 +56,31 @@ pub(crate) enum Goal {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct StopCheck {
-    pub(crate) stopped: Option<NodeId>,
+pub(super) struct StopCheck {
+    pub(super) stopped: Option<NodeId>,
     /// The voters that have yet to agree in this round. The last one is being asked.
-    pub(crate) pending: Vec<NodeId>,
-    pub(crate) warnings: Vec<String>,
+    pub(super) pending: Vec<NodeId>,
+    pub(super) warnings: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct MajorityRecovery {
-    pub(crate) survivors: Vec<NodeId>,
+pub(super) struct MajorityRecovery {
+    pub(super) survivors: Vec<NodeId>,
     /// The roster in which only the survivors vote, once it exists.
-    pub(crate) forced: Option<RosterVersion>,
+    pub(super) forced: Option<RosterVersion>,
 }
 
 /// A condition that is expected to pass.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Wait {
-    pub(crate) reason: String,
+pub(super) struct Wait {
+    pub(super) reason: String,
     /// The result of the procedure if the condition outlasts it.
-    pub(crate) error: AdminError,
+    pub(super) error: AdminError,
 }
 
 /// What a procedure does next.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(super) enum Step {
     /// Sends an operation to a member, or to its usual destination.
     Send(AdminOp, Option<NodeId>),
     Wait(Wait),
@@ -89,13 +89,13 @@ pub(crate) enum Step {
 
 impl Step {
     /// Waits because of a condition that no member has reported as an error.
-    pub(crate) fn wait(reason: String) -> Self {
+    pub(super) fn wait(reason: String) -> Self {
         Self::Wait(Wait { error: AdminError::Unavailable(reason.clone()), reason })
     }
 }
 
 impl Procedure {
-    pub(crate) fn new(id: RequestId, request: AdminRequest, now: Time) -> Self {
+    pub(super) fn new(id: RequestId, request: AdminRequest, now: Time) -> Self {
         let goal = if let AdminOp::CheckStop(stopped) = request.op {
             Goal::StopCheck(StopCheck { stopped, ..StopCheck::default() })
         } else if let AdminOp::RecoverMajority(survivors) = &request.op {
@@ -127,7 +127,7 @@ impl Procedure {
 
     /// Returns the timeout of the next request. That of a stop check is short, because the earlier responses of its
     /// round get stale.
-    pub(crate) fn step_timeout(&self, lease: Duration, now: Time) -> Duration {
+    pub(super) fn step_timeout(&self, lease: Duration, now: Time) -> Duration {
         let remaining = self.remaining(now);
         if matches!(self.goal, Goal::StopCheck(_)) { remaining.min(lease) } else { remaining }
     }
@@ -136,7 +136,7 @@ impl Procedure {
     ///
     /// # Errors
     /// Returns the error of the wait if no time is left.
-    pub(crate) fn pause(&mut self, wait: Wait, lease: Duration, now: Time) -> Result<(), AdminError> {
+    pub(super) fn pause(&mut self, wait: Wait, lease: Duration, now: Time) -> Result<(), AdminError> {
         if self.remaining(now).saturating_sub(self.delay) <= self.request.within / RESERVE_DIVISOR {
             return Err(wait.error);
         }
@@ -149,7 +149,7 @@ impl Procedure {
     }
 
     /// Adds to an error what it means for the whole procedure.
-    pub(crate) fn conclude(&self, mut error: AdminError) -> AdminError {
+    pub(super) fn conclude(&self, mut error: AdminError) -> AdminError {
         let context = match self.goal {
             Goal::StopCheck(_) => "not safe to stop",
             Goal::Recovery(MajorityRecovery { forced: Some(_), .. }) => {

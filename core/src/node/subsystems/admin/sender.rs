@@ -170,12 +170,12 @@ impl Subsystems {
         }
     }
 
-    fn known_leader(&self, cx: &Ctx<'_>) -> Option<NodeId> {
+    pub(super) fn known_leader(&self, cx: &Ctx<'_>) -> Option<NodeId> {
         self.upper.get().election.leader(self.membership.peers(), cx).map(|(leader, _)| leader)
     }
 
     /// Returns whether a request can go to this member, which may be this node.
-    fn can_reach(&self, id: NodeId) -> bool {
+    pub(super) fn can_reach(&self, id: NodeId) -> bool {
         id == self.membership.members.id() || self.membership.peers().live_process(id).is_some()
     }
 }
