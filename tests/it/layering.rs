@@ -4,31 +4,24 @@
 //! below those subsystems.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The folders of `core/src` with their subsystems, the lowest first. Code names a subsystem from the crate's root.
-const CORE_LAYERS: [(&str, &[&str]); 6] = [
-    (
-        "base",
-        &[
-            "status",
-            "wire",
-            "error",
-            "config",
-            "api",
-            "state_file",
-            "link",
-            "congestion",
-            "context",
-            "reconcile",
-        ],
-    ),
+/// Stands for everything in a folder that its list does not name.
+const REST: &str = "*";
+
+/// The folders of `core/src` with their modules, the lowest first.
+const CORE_LAYERS: [(&str, &[&str]); 9] = [
+    ("base", &[REST]),
+    ("wire", &[REST]),
+    ("api", &["status", "error", "config", REST, "state_file"]),
+    ("transport", &["link", "congestion", "context", "reconcile"]),
     ("membership", &["swim", "quorum", "placement"]),
     ("data", &["broadcast", "query", "store", "kv"]),
-    ("coordination", &["election", "locks", "shards", "requests", "registers", "admin"]),
-    ("node", &["subsystems"]),
-    ("app", &[]),
+    ("coordination", &["election", "locks", "shards", "requests", "registers"]),
+    ("node", &["subsystems", REST]),
+    ("app", &[REST]),
 ];
 
 /// The modules of `drivers/common`, the lowest first.
@@ -57,30 +50,98 @@ fn source(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
 }
 
-/// Returns the core's modules, the lowest first. The utilities in `base` precede its subsystems, and the rest of
-/// `node` follows the router.
-fn core_order() -> Vec<&'static str> {
-    let subsystems = CORE_LAYERS.iter().flat_map(|(_, subsystems)| subsystems.iter().copied());
-    ["base"].into_iter().chain(subsystems).chain(["node", "app"]).collect()
+/// Returns the position of `crate::folder::name` in the core's order, or `None` if it has none.
+fn core_rank(folder: &str, name: &str) -> Option<(usize, usize)> {
+    let index = CORE_LAYERS.iter().position(|(known, _)| *known == folder)?;
+    let (_, order) = CORE_LAYERS[index];
+    Some((index, layer(order, name).or_else(|| layer(order, REST))?))
+}
+
+/// Returns the paths in `code` that a core module of this rank must not use.
+fn forbidden_core_imports(code: &str, rank: (usize, usize)) -> Vec<String> {
+    // A visibility names the enclosing modules.
+    let code = code.replace("pub(in crate::", "");
+    let mut forbidden = Vec::new();
+
+    for path in code.split("crate::").skip(1) {
+        let (folder, rest) =
+            path.split_at(path.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(0));
+        let mut names = rest.strip_prefix("::").map(first_segments).unwrap_or_default();
+
+        // An import of a whole folder gives access to its highest module.
+        if names.is_empty() || names.remove("self") {
+            let order = CORE_LAYERS.iter().find(|(known, _)| *known == folder).map(|(_, order)| *order);
+            names.insert(order.and_then(<[_]>::last).copied().unwrap_or(REST).into());
+        }
+
+        names.retain(|name| core_rank(folder, name).is_none_or(|other| other > rank));
+        forbidden.extend(names.iter().map(|name| format!("{folder}::{name}")));
+    }
+    forbidden
+}
+
+/// Checks the imports of a file of the core and of its non-test submodules.
+fn visit_core(file: &Path, folder: &str, module: &str, errors: &mut Vec<String>) {
+    let rank = core_rank(folder, module)
+        .unwrap_or_else(|| panic!("{folder}/{module} is missing from the layer order"));
+    let code = code(file);
+    for path in forbidden_core_imports(&code, rank) {
+        errors.push(format!("{} uses {path}", file.display()));
+    }
+    for name in modules(&code) {
+        visit_core(&file.with_extension("").join(name).with_extension("rs"), folder, module, errors);
+    }
 }
 
 #[test]
 fn core_subsystems_import_only_lower_ones() {
-    let order = core_order();
     let root = source("core/src");
     let mut errors = Vec::new();
 
     let folders: BTreeSet<String> = modules(&code(&root.join("lib.rs"))).map(String::from).collect();
     assert_eq!(folders, CORE_LAYERS.map(|(folder, _)| folder.to_owned()).into());
 
-    for (folder, subsystems) in CORE_LAYERS {
-        for name in modules(&code(&root.join(folder).with_extension("rs"))) {
-            let module = if subsystems.contains(&name) { name } else { folder };
-            assert!(order.contains(&module), "{folder}/{name} is missing from the layer order");
-            visit(&root.join(folder).join(name).with_extension("rs"), module, &order, &mut errors);
+    for (index, (folder, order)) in CORE_LAYERS.into_iter().enumerate() {
+        let top = code(&root.join(folder).with_extension("rs"));
+        for path in forbidden_core_imports(&top, (index, order.len())) {
+            errors.push(format!("{folder}.rs uses {path}"));
+        }
+        for name in modules(&top) {
+            visit_core(&root.join(folder).join(name).with_extension("rs"), folder, name, &mut errors);
         }
     }
     assert!(errors.is_empty(), "{} layering violations:\n{}", errors.len(), errors.join("\n"));
+}
+
+#[test]
+fn state_of_administration_does_not_depend_on_the_router() {
+    let rank = core_rank("coordination", "registers").expect("the registers are listed");
+    for file in ["core/src/node/subsystems/admin.rs", "core/src/node/subsystems/admin/procedure.rs"] {
+        let forbidden = forbidden_core_imports(&code(&source(file)), rank);
+        assert!(forbidden.is_empty(), "{file} uses {forbidden:?}");
+    }
+}
+
+#[test]
+fn core_and_its_tests_use_no_alias() {
+    let root = code(&source("core/src/lib.rs"));
+    let is_alias = |line: &&str| line.starts_with("use ") || line.starts_with("pub(crate) use ");
+    assert_eq!(root.lines().find(is_alias), None);
+
+    let mut pending = vec![source("core/src")];
+    while let Some(path) = pending.pop() {
+        if let Ok(entries) = fs::read_dir(&path) {
+            pending.extend(entries.map(|entry| entry.expect("the directory is readable").path()));
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            // Links in comments name the public paths.
+            let text = fs::read_to_string(&path).expect("the file is readable");
+            let code: String = text.lines().filter_map(|line| line.split("//").next()).collect();
+
+            let mut aliases = imports(&code, "crate::");
+            aliases.retain(|name| name != "lan" && CORE_LAYERS.iter().all(|(folder, _)| folder != name));
+            assert!(aliases.is_empty(), "{} must use the real paths of {aliases:?}", path.display());
+        }
+    }
 }
 
 #[test]
@@ -108,7 +169,13 @@ fn import_from_a_higher_layer_is_detected() {
     let source = "use crate::{id::NodeId, quorum::{Quorum, roster}};\nfn f() -> crate::node::Node { g() }";
     let imports = imports(source, "crate::");
     assert_eq!(imports, ["id", "node", "quorum"].map(String::from).into());
-    assert!(layer(&core_order(), "locks") > layer(&core_order(), "kv"));
+
+    let rank = core_rank("data", "store").expect("the store is listed");
+    let forbidden = |code| forbidden_core_imports(code, rank);
+    assert_eq!(forbidden("use crate::data::{broadcast::Mark, kv}; use crate::wire;"), ["data::kv"]);
+    assert_eq!(forbidden("use crate::coordination::locks::Locks;"), ["coordination::locks"]);
+    assert_eq!(forbidden("use crate::data;"), ["data::kv"]);
+    assert_eq!(forbidden("use crate::quorum::Roster; use crate::Time;"), ["quorum::Roster", "Time::*"]);
 }
 
 #[test]
@@ -181,7 +248,7 @@ fn find_cycles(file: &Path, cycles: &mut Vec<Vec<String>>) {
     let mut uses = BTreeMap::new();
     for name in &names {
         let source = self::code(&path(name));
-        let parent = file.file_stem().expect("the file has a name").to_string_lossy();
+        let parent = module_path(file);
         let named = ["super::", &format!("crate::{parent}::")].map(|root| imports(&source, root));
         let others = named.into_iter().flatten().map(|word| exports(&word).unwrap_or(word));
         uses.insert(name.clone(), others.filter(|other| other != name && names.contains(other)).collect());
@@ -189,6 +256,15 @@ fn find_cycles(file: &Path, cycles: &mut Vec<Vec<String>>) {
     }
 
     cycles.extend(Some(cycle(uses)).filter(|cycle| !cycle.is_empty()));
+}
+
+/// Returns the path of a file's module within its crate, such as `data::kv`.
+fn module_path(file: &Path) -> String {
+    let file = file.with_extension("");
+    let mut names: Vec<_> =
+        file.iter().rev().take_while(|name| *name != "src").map(OsStr::to_string_lossy).collect();
+    names.reverse();
+    names.join("::")
 }
 
 /// Returns the files that are part of an import cycle or depend on one.
@@ -253,29 +329,32 @@ fn modules(code: &str) -> impl Iterator<Item = &str> {
 
 /// Returns the module names that follow the path prefix `root`, such as `crate::`.
 fn imports(code: &str, root: &str) -> BTreeSet<String> {
+    code.split(root).skip(1).flat_map(first_segments).collect()
+}
+
+/// Returns the first segment of the path at the start of the text, or of each path in a group.
+fn first_segments(path: &str) -> BTreeSet<String> {
     let mut imports = BTreeSet::new();
-    for path in code.split(root).skip(1) {
-        let mut depth = 0;
-        let mut word = String::new();
-        let mut at_path_start = true;
-        for c in path.chars() {
-            if c.is_alphanumeric() || c == '_' {
-                word.push(c);
-                continue;
-            }
+    let mut depth = 0;
+    let mut word = String::new();
+    let mut at_path_start = true;
+    for c in path.chars() {
+        if c.is_alphanumeric() || c == '_' {
+            word.push(c);
+            continue;
+        }
 
-            // Only the first segment of each top-level path is a module name.
-            if !word.is_empty() && at_path_start && depth <= 1 {
-                imports.insert(core::mem::take(&mut word));
-            }
-            word.clear();
+        // Only the first segment of each top-level path is a module name.
+        if !word.is_empty() && at_path_start && depth <= 1 {
+            imports.insert(core::mem::take(&mut word));
+        }
+        word.clear();
 
-            at_path_start =
-                (c == ',' && depth == 1) || (at_path_start && c.is_whitespace()) || (c == '{' && depth == 0);
-            depth += i32::from(c == '{') - i32::from(c == '}');
-            if depth <= 0 && c != '{' {
-                break;
-            }
+        at_path_start =
+            (c == ',' && depth == 1) || (at_path_start && c.is_whitespace()) || (c == '{' && depth == 0);
+        depth += i32::from(c == '{') - i32::from(c == '}');
+        if depth <= 0 && c != '{' {
+            break;
         }
     }
     imports
