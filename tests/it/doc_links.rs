@@ -53,7 +53,27 @@ fn published_crate_includes_every_documentation_page() {
     {
         let link = root().join("drivers/bruit/guides").join(Path::new(document).file_name().expect("a file"));
         assert!(link.exists(), "add a symbolic link to {document} in drivers/bruit/guides");
+
+        // The folders share one namespace there. A checkout on Windows may have no symbolic links.
+        if link.is_symlink() {
+            assert!(read(&link) == read(&root().join(document)), "another page has the name of {document}");
+        }
     }
+}
+
+#[test]
+fn index_of_the_rules_lists_every_rule() {
+    let index = prose("docs/internals/rules.md");
+    let mut errors = Vec::new();
+    for part in documents().iter().filter(|path| path.starts_with("docs/internals/rules/")) {
+        for title in prose(part).lines().filter_map(|line| line.strip_prefix("## ")) {
+            let is_rule = title.chars().nth(1).is_some_and(|c| c.is_ascii_digit());
+            if is_rule && !index.contains(&format!("- [{title}](")) {
+                errors.push(format!("{part}: docs/internals/rules.md does not list {title}"));
+            }
+        }
+    }
+    assert_no_errors(&errors);
 }
 
 #[test]
@@ -79,7 +99,7 @@ fn read(file: &Path) -> String {
 fn documents() -> Vec<String> {
     let mut found =
         ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"].map(String::from).to_vec();
-    for directory in ["docs", "docs/internals"] {
+    for directory in ["docs", "docs/operating", "docs/internals", "docs/internals/rules"] {
         let pages = fs::read_dir(root().join(directory)).expect("the directory exists");
         let names =
             pages.map(|page| page.expect("an entry").file_name().into_string().expect("a UTF-8 name"));
