@@ -16,7 +16,7 @@ use core::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::{env, io, process, thread};
 
-use bruit::{Bruit, Config, Notice, ShardChange, ShardSet};
+use bruit::{Bruit, Config, Notice, ShardSet, coordination::ShardChange};
 use signal_hook::consts::{SIGINT, SIGTERM};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
