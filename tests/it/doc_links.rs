@@ -187,10 +187,20 @@ fn is_path(text: &str) -> bool {
 }
 
 fn find(path: &str) -> Option<PathBuf> {
-    ["", "core", "core/src", "core/src/base", "core/src/membership", "core/src/data", "core/src/coordination"]
-        .map(|directory| root().join(directory).join(path))
-        .into_iter()
-        .find(|file| file.exists())
+    [
+        "",
+        "core",
+        "core/src",
+        "core/src/base",
+        "core/src/api",
+        "core/src/transport",
+        "core/src/membership",
+        "core/src/data",
+        "core/src/coordination",
+    ]
+    .map(|directory| root().join(directory).join(path))
+    .into_iter()
+    .find(|file| file.exists())
 }
 
 /// Expands braces: `a/{b,c}.rs` becomes `a/b.rs` and `a/c.rs`.

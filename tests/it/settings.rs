@@ -98,7 +98,7 @@ fn settings_named_in_the_page_introduction_exist() {
 /// Returns the settings that members compare through `Config::shared_digest`.
 fn shared() -> Vec<String> {
     let source =
-        std::fs::read_to_string(root().join("core/src/base/config.rs")).expect("the source file exists");
+        std::fs::read_to_string(root().join("core/src/api/config.rs")).expect("the source file exists");
     let (_, list) = source.split_once("const SHARED_FIELDS").expect("config.rs defines the list");
     let (list, _) = list.split_once("];").expect("the list ends");
     list.split('"').skip(1).step_by(2).map(|name| format!(".{name}")).collect()
@@ -117,7 +117,7 @@ fn list_of_settings() -> String {
     let mut previous = None;
     for (part, name, file) in parts {
         let source =
-            std::fs::read_to_string(root().join("core/src/base").join(file)).expect("the source file exists");
+            std::fs::read_to_string(root().join("core/src/api").join(file)).expect("the source file exists");
         let title = if part.is_empty() { "General" } else { part };
         if previous.replace(part) != Some(part) {
             let _ = write!(
