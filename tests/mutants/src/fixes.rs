@@ -165,7 +165,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-stale-round-trip-delays-register-retries",
         checks: &["CR3"],
-        patches: &[("core/src/coordination/registers.rs", "estimate.min(request_timeout / ATTEMPTS_MIN)", "estimate")],
+        patches: &[(
+            "core/src/coordination/registers.rs",
+            "estimate.min(request_timeout / ATTEMPTS_MIN)",
+            "estimate",
+        )],
         by: By::Unit(
             "coordination::registers::tests::requests::stale_round_trip_leaves_time_for_several_attempts",
         ),
