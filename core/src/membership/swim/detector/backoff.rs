@@ -46,6 +46,10 @@ impl Backoff {
         self.overdue.push_front(Overdue { target, seq, sent, retries_until });
     }
 
+    pub(super) fn forget_overdue(&mut self) {
+        self.overdue.clear();
+    }
+
     /// Handles a repeated ack, or an ack for a retried or finished probe. If the first ping was lost, only
     /// the retry is acknowledged. An ack therefore proves a delay only if it is the second one or arrives
     /// after the probe has ended.

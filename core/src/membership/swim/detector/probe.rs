@@ -164,6 +164,14 @@ impl Prober {
         }
     }
 
+    /// Takes no sample from the pings in flight, whose acks would measure a pause of this node (rule B27).
+    pub(in crate::membership::swim) fn discard_samples(&mut self) {
+        self.backoff.forget_overdue();
+        for probe in &mut self.probes {
+            probe.sent = None;
+        }
+    }
+
     /// Abandons the probes and relayed pings when the node stops.
     pub(in crate::membership::swim) fn stop(&mut self) {
         self.probes.clear();

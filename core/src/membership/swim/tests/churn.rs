@@ -138,6 +138,27 @@ fn paused_member_returns_without_reviving_an_evicted_one() {
     assert!((1..=3).all(|id| live_and_gone(&lan, id).0 == [1, 2, 3]));
 }
 
+// Rules B21 and B27: with a backoff, a returning member would detect the departed ones singly.
+#[test]
+fn ack_that_has_waited_for_a_paused_member_causes_no_backoff() {
+    let mut lan = cluster(2, 4, 1);
+    let probes = lan.nodes[&1].stats().probes;
+    while lan.nodes[&1].stats().probes == probes {
+        lan.run(1);
+    }
+
+    let paused = lan.nodes.remove(&1).expect("the node is running");
+    lan.run(10);
+    lan.nodes.insert(1, paused);
+    lan.now = lan.now + Duration::from_secs(5);
+    assert!(!lan.undeliverable.is_empty(), "the ack has waited");
+    for (.., bytes) in core::mem::take(&mut lan.undeliverable) {
+        lan.event(1, crate::api::event::Event::Datagram { from: addr(2), bytes: &bytes });
+    }
+
+    assert_eq!(lan.nodes[&1].subsystems().membership.backoff(), 1);
+}
+
 // Rule B11.
 #[test]
 fn evicted_member_returns_from_a_partition_without_a_repeated_broadcast() {
