@@ -41,6 +41,12 @@ impl Founders {
         self.boot_prefixes.chunks_exact(FOUNDER_BYTES).any(|prefix| boot.to_le_bytes().starts_with(prefix))
     }
 
+    pub(crate) fn intersects(&self, other: &Self) -> bool {
+        let is_listed =
+            |prefix| other.boot_prefixes.chunks_exact(FOUNDER_BYTES).any(|listed| listed == prefix);
+        self.boot_prefixes.chunks_exact(FOUNDER_BYTES).any(is_listed)
+    }
+
     pub(crate) fn append_to(&self, record: &mut Vec<u8>) {
         if !self.boot_prefixes.is_empty() {
             record.put_u8(FOUNDERS_TAG);

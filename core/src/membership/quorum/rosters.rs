@@ -113,6 +113,7 @@ pub(crate) struct Rosters {
     trials: Vec<Trial>,
     confirmation: Confirmation,
     /// The processes for which this node confirms the current roster, as its author or as one of them.
+    /// Without a roster, they are this directory's earlier processes that other members list as founders.
     founders: Founders,
     pub(crate) directory: Directory,
     /// Whether the use of registers is being written. The roster is stored after it.

@@ -62,11 +62,17 @@ impl Subsystems {
             return;
         }
 
-        let directory = &mut self.upper.get_mut().quorum.rosters.directory;
-        directory.add_boot(self.membership.members.boot(), cx);
-        if self.membership.members.set_capability(Capability::HasUnstoredBoot, directory.has_unstored_boot())
-        {
-            self.membership.members.publish_change(cx);
+        let rosters = &mut self.upper.get_mut().quorum.rosters;
+        let members = &mut self.membership.members;
+        rosters.directory.add_boot(members.boot(), cx);
+
+        let mut has_changed =
+            members.set_capability(Capability::HasUnstoredBoot, rosters.directory.has_unstored_boot());
+        if let Some(processes) = rosters.founding_processes() {
+            has_changed |= members.set_founders(processes);
+        }
+        if has_changed {
+            members.publish_change(cx);
             self.drain_signals(cx);
         }
     }

@@ -197,8 +197,11 @@ fn two_authors_that_crash_after_storing_their_first_rosters_elect_a_leader() {
     }
 
     cluster.lan.stalled_slot = None;
-    cluster.start([1, 2], |_| {});
-    assert!(cluster.elects_within(30));
+    for restarted in [1..=2, 1..=3] {
+        let mut cluster = cluster.clone();
+        cluster.start(restarted.clone(), |_| {});
+        assert!(cluster.elects_within(30), "no leader after a restart of {restarted:?}");
+    }
 }
 
 // Rule E33.

@@ -72,6 +72,10 @@ impl Directory {
         self.content.boots.iter().any(|boot| founders.lists(*boot)) && !self.begun.iter().any(is_successor)
     }
 
+    pub(super) fn boots(&self) -> impl Iterator<Item = u64> {
+        self.content.boots.iter().copied()
+    }
+
     pub(crate) fn add_boot(&mut self, boot: u64, cx: &mut Ctx<'_>) {
         let is_new = self.content.boots.first() != Some(&boot);
         if is_new {

@@ -16,6 +16,7 @@ use crate::api::status::Tally;
 use crate::base::id::{NodeId, Slot};
 use crate::membership::swim::Peers;
 use crate::transport::context::{Ctx, Signal};
+use crate::wire::Founders;
 
 impl Rosters {
     /// Handles the start of this node.
@@ -60,14 +61,36 @@ impl Rosters {
         }
     }
 
-    /// Whether the processes that founded this roster are still a majority, and have no other. They show that the
-    /// roster is recent, even if a second author has created one during this node's crash.
+    /// Notes the earlier process of this directory that a member's unverified roster lists as a founder. That
+    /// member cannot recognise the directory unless this node advertises the process.
+    pub(super) fn note_founding_process(&mut self, id: NodeId, peers: Peers<'_>) {
+        let theirs = peers.roster_ref(id);
+        if self.local.roster.is_some() || !theirs.is_unverified() {
+            return;
+        }
+
+        let listed = peers.founders(id);
+        if !listed.lists(peers.boot()) && self.directory.is_among(&listed, theirs) {
+            let boots =
+                self.directory.boots().filter(|boot| listed.lists(*boot) || self.founders.lists(*boot));
+            self.founders = Founders::of(boots);
+        }
+    }
+
+    /// Returns the noted processes, unless this node has a roster.
+    pub(crate) fn founding_processes(&self) -> Option<&Founders> {
+        self.local.roster.is_none().then_some(&self.founders)
+    }
+
+    /// Whether the founders of this roster are still a majority, and have no other. They would have stored it but
+    /// for this node's crash, during which a second author may have created a roster.
     fn has_majority_of_founders(&self, peers: Peers<'_>) -> bool {
-        let is_blank_founder = |id| {
-            peers.voter_addr(id).is_some()
-                && !peers.roster_ref(id).is_some()
-                && peers.boot_of(id).is_some_and(|boot| self.founders.lists(boot))
+        let is_founder = |id| {
+            peers.boot_of(id).is_some_and(|boot| self.founders.lists(boot))
+                || self.founders.intersects(&peers.founders(id))
         };
+        let is_blank_founder =
+            |id| peers.voter_addr(id).is_some() && !peers.roster_ref(id).is_some() && is_founder(id);
         let has_reconnected = self.local.has_reconnected(peers);
         let voters = self.local.awaited_nodes();
         Tally::of(voters.map(|(id, seat)| !seat.removed && (has_reconnected(id) || is_blank_founder(id))))
