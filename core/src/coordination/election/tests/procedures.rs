@@ -204,6 +204,32 @@ fn two_authors_that_crash_after_storing_their_first_rosters_elect_a_leader() {
     }
 }
 
+// Rule E17.
+#[test]
+fn restarted_founder_does_not_count_against_a_roster_of_other_voters() {
+    let mut cluster = Cluster::stopped(3);
+    cluster.lan.stalled_slot = Some(Slot::Roster);
+    cluster.start(1..=3, |_| {});
+    assert!(cluster.within(30, |lan| lan.stored.iter().position(|write| write.1 == Slot::Roster)).is_some());
+    cluster.lan.nodes.retain(|id, _| *id == 2);
+
+    cluster.lan.stalled_slot = None;
+    cluster.start([4, 5], |_| {});
+    cluster.lan.run(10_000);
+    let RosterChange::Replace(mut roster) = voters(2..=5) else {
+        unreachable!("`voters` replaces the roster")
+    };
+    roster.nodes.remove(&NodeId(3));
+    cluster.lan.command(2, Command::ChangeRoster(RosterChange::Replace(roster)));
+    assert!(cluster.elects_within(30));
+
+    cluster.lan.nodes.clear();
+    cluster.start([2, 1], |_| {});
+    cluster.lan.run(3_000);
+    cluster.start([3], |_| {});
+    assert!(!cluster.elects_within(30));
+}
+
 // Rule E33.
 #[test]
 fn directory_that_has_lost_its_roster_is_no_founder() {

@@ -85,9 +85,14 @@ impl Rosters {
     /// Whether the founders of this roster are still a majority, and have no other. They would have stored it but
     /// for this node's crash, during which a second author may have created a roster.
     fn has_majority_of_founders(&self, peers: Peers<'_>) -> bool {
+        // A directory can be old. It counts only against rosters of the same voters, which cannot have had a
+        // majority without it.
+        let version = self.local.roster_ref.version;
+        let are_all_equal =
+            peers.live_roster_refs().all(|(_, other)| !other.is_some() || other.version == version);
         let is_founder = |id| {
             peers.boot_of(id).is_some_and(|boot| self.founders.lists(boot))
-                || self.founders.intersects(&peers.founders(id))
+                || are_all_equal && self.founders.intersects(&peers.founders(id))
         };
         let is_blank_founder =
             |id| peers.voter_addr(id).is_some() && !peers.roster_ref(id).is_some() && is_founder(id);
