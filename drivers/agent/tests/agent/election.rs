@@ -110,6 +110,8 @@ fn resumed_leader_has_no_fencing_token_if_its_lease_has_expired() {
     assert!(last == new && fourth > third, "{last} with {fourth} after {successor} with {third}");
 
     // The new leader's first change of voters waits until the previous leader's roster is committed.
+    let _d = Agent::start_with(dir.path(), "d", &[&named(&last).addr], &["--elect", "lease"], "");
+    named(&last).wait_up(&["d"]);
     let shown = named(&last).cli_ok(&["roster", "show", "--json"]);
     std::fs::write(&file, shown.replace(r#""nodes":{"#, r#""nodes":{"d":{"voter":true},"#)).expect("written");
     named(&last).cli_ok(&["roster", "set", file.to_str().expect("a UTF-8 path")]);
