@@ -76,6 +76,11 @@ pub trait Nodes {
     fn is_parted(&self) -> bool {
         false
     }
+    /// Returns whether a process can send to the network of an address.
+    fn has_route(&self, from: Index, to: SocketAddr) -> bool {
+        let _ = (from, to);
+        true
+    }
     /// Returns whether any process is behind a NAT.
     fn is_translated(&self) -> bool {
         false
@@ -242,6 +247,10 @@ impl<P: Process> Nodes for Cluster<P> {
 
     fn is_parted(&self) -> bool {
         self.network.topology().is_some_and(|topology| !topology.is_fully_connected())
+    }
+
+    fn has_route(&self, from: Index, to: SocketAddr) -> bool {
+        self.network.topology().is_none_or(|topology| topology.has_route(from, to))
     }
 
     fn is_translated(&self) -> bool {

@@ -3,18 +3,15 @@
 use core::cell::RefCell;
 use std::rc::Rc;
 
-use bruit_core::limits::LOCK_TOKENS;
 use bruit_core::locks::LockState;
 use bruit_core::{Answer, Field, Node, Notice, Rejected, Slot};
 
+use crate::checks::is_last_tiny_token;
 use crate::kernel::{Applied, Check, Cluster, Happening, Violation};
 
 /// Counts how often a run reaches the members' limits. It never fails the run. Clones share their counts.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LimitProbe(Rc<RefCell<Applied>>);
-
-/// The number of fencing tokens per lease with [`Op::TinyLimits`](crate::Op::TinyLimits).
-const TINY_TOKENS: u64 = 100;
 
 impl LimitProbe {
     /// Adds this probe's counts to the simulator's counts in `applied`.
@@ -52,7 +49,7 @@ impl Check<Cluster<Node>> for LimitProbe {
             Happening::Storing { slot: Slot::KvRecent, .. } => counts.limit_kv_latest_slot += 1,
             Happening::Notice { notice: Notice::Lock { state: LockState::Held { token }, .. }, node } => {
                 let is_tiny = cluster.node(node).is_some_and(|node| node.locks().has_tiny_limits());
-                counts.limit_lock_tokens += u64::from(is_tiny && token % LOCK_TOKENS + 1 >= TINY_TOKENS);
+                counts.limit_lock_tokens += u64::from(is_tiny && is_last_tiny_token(*token));
             }
             _ => {}
         }

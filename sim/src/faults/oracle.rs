@@ -200,7 +200,12 @@ impl Oracle {
 
     /// Runs until no member waits for data, and the broadcast and register traffic has ended.
     pub(super) fn await_idle_traffic(&self, sim: &mut Sim<Node>, within: Duration) -> Result<(), Violation> {
-        let deadline = sim.now() + within.max(self.timeout()) + IDLE_TIME;
+        let patience = within.max(self.timeout()) + IDLE_TIME;
+        let mut deadline = sim.now() + patience;
+        let count_tombstones = |sim: &Sim<Node>| {
+            sim.cluster().nodes().map(|(_, node)| node.kv().usage().remembered).sum::<usize>()
+        };
+        let mut tombstones_min = count_tombstones(sim);
 
         // A stopped process can wait for a message forever. The silence during that wait then counts, or a
         // single timer that happens to fire at the deadline would fail the run.
@@ -210,6 +215,14 @@ impl Oracle {
         }
 
         while self.state.borrow().busy_at.is_some_and(|at| sim.now() < at + IDLE_TIME) {
+            // Clocks and downtimes differ, so anti-entropy repeats a tombstone until it has expired everywhere
+            // (rule D10). Only a new minimum counts, or tombstones could circulate forever.
+            let tombstones = count_tombstones(sim);
+            if tombstones < tombstones_min {
+                tombstones_min = tombstones;
+                deadline = sim.now() + patience;
+            }
+
             if sim.now() > deadline
                 && let Some((check, node)) = self.state.borrow().busy_with
             {

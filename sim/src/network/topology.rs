@@ -207,6 +207,14 @@ impl Topology {
                 && (one.accepts_unsolicited() || other.accepts_unsolicited())
     }
 
+    /// Returns whether a process can send to the network of an address.
+    pub(crate) fn has_route(&self, from: Index, to: SocketAddr) -> bool {
+        Endpoint::read(to).is_some_and(|target| {
+            let has_nat = self.hosts.get(&from).is_some_and(|host| host.nat.is_some());
+            self.lans(from).contains(&target.lan()) || has_nat && target.lan() == Lan::DEFAULT
+        })
+    }
+
     /// Returns whether a process is in the default network, which is the only network with multicast.
     pub(crate) fn is_in_default_lan(&self, node: Index) -> bool {
         self.hosts.get(&node).is_none_or(|host| host.lans.contains(&Lan::DEFAULT))

@@ -4,6 +4,8 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bruit_core::election::Leadership;
+use bruit_core::limits::LOCK_TOKENS;
+use bruit_core::locks::LockState;
 use bruit_core::{ElectionMode, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
@@ -17,7 +19,7 @@ use crate::kernel::{Check, Happening, Violation};
 pub(crate) struct Leaders {
     /// The latest leadership notice of each process.
     notified: BTreeMap<Index, Leadership>,
-    /// When a candidacy or the roster last changed.
+    /// When a candidacy or the roster last changed, or a lease ran out of tokens.
     changed_at: Time,
 }
 
@@ -25,6 +27,12 @@ pub(crate) struct Leaders {
 /// a voter that gives up its own vote (rule E18).
 fn may_remove_votes(index: Index, cx: &CheckContext<'_>) -> bool {
     super::token(index, cx).is_some() || cx.node(index).is_some_and(|node| node.quorum().gives_up_vote())
+}
+
+/// Returns whether a lock's token is the last of its lease with [`Op::TinyLimits`](crate::Op::TinyLimits).
+pub(crate) const fn is_last_tiny_token(token: u64) -> bool {
+    const TINY_TOKENS: u64 = 100;
+    token % LOCK_TOKENS + 1 >= TINY_TOKENS
 }
 
 /// A member that may lead.
@@ -150,6 +158,11 @@ impl Check<CheckContext<'_>> for Leaders {
             Happening::Notice { node, notice: Notice::Roster { .. } } if may_remove_votes(node, cx) => {
                 self.changed_at = cx.at;
             }
+            Happening::Notice { node, notice: &Notice::Lock { state: LockState::Held { token }, .. } }
+                if is_last_tiny_token(token) && cx.tiny_limits(node).is_some() =>
+            {
+                self.changed_at = cx.at;
+            }
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
                 self.notified.remove(&node);
             }
@@ -173,9 +186,10 @@ mod tests {
     use core::time::Duration;
 
     use super::super::fixture::leader;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::fixture::{Fixture, config, node};
     use bruit_core::Notice;
     use bruit_core::election::Leadership;
+    use bruit_core::locks::LockState;
 
     #[test]
     fn lack_of_a_leader_that_all_members_follow_is_detected() {
@@ -202,6 +216,21 @@ mod tests {
             .notices(0, &Notice::Leadership(Leadership::Vacant))
             .sets_node(0, node)
             .assert_violation("but its token is");
+    }
+
+    #[test]
+    fn leader_may_change_only_after_its_last_tiny_token() {
+        let after_grant = |token| {
+            let mut history = Fixture::with_leases(2, "CE3");
+            history.sets_node(0, node(1, 1, config()).with_tiny_limits());
+            let bound = history.bounds().agreement + Duration::from_secs(20);
+            let held = Notice::Lock { name: "job".into(), state: LockState::Held { token } };
+            history.after(bound).notices(0, &held).notices(0, &Notice::Leadership(Leadership::Vacant));
+            history
+        };
+
+        after_grant(98).assert_violation("long after");
+        after_grant(99).assert_passes();
     }
 
     #[test]

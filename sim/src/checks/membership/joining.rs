@@ -88,7 +88,8 @@ impl Joining {
             return Ok(());
         };
         let due = stable_since.max(since).max(theirs) + cx.bounds.join;
-        let reachable = cx.world.is_connected(node, owner) && cx.nodes.loss_ppm() == 0;
+        let reachable =
+            cx.world.is_connected(node, owner) && cx.nodes.has_route(node, addr) && cx.nodes.loss_ppm() == 0;
         if silent && reachable && cx.nodes.is_member(owner) && due <= cx.at {
             let text =
                 format!("reported {addr} as silent, but {owner} has been reachable there since {since}");
