@@ -201,7 +201,8 @@ impl Oracle {
     /// Runs until no member waits for data, and the broadcast and register traffic has ended.
     pub(super) fn await_idle_traffic(&self, sim: &mut Sim<Node>, within: Duration) -> Result<(), Violation> {
         let patience = within.max(self.timeout()) + IDLE_TIME;
-        let mut deadline = sim.now() + patience;
+        let deadline = sim.now() + patience;
+        let mut store_deadline = deadline;
         let count_tombstones = |sim: &Sim<Node>| {
             sim.cluster().nodes().map(|(_, node)| node.kv().usage().remembered).sum::<usize>()
         };
@@ -220,11 +221,12 @@ impl Oracle {
             let tombstones = count_tombstones(sim);
             if tombstones < tombstones_min {
                 tombstones_min = tombstones;
-                deadline = sim.now() + patience;
+                store_deadline = sim.now() + patience;
             }
 
             if sim.now() > deadline
                 && let Some((check, node)) = self.state.borrow().busy_with
+                && (check != "CB10" || sim.now() > store_deadline)
             {
                 // As in CB10, the bound assumes direct links. Before a member gives up a message, it
                 // repeatedly polls each member that the topology keeps it from reaching.
