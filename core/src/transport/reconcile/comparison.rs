@@ -130,11 +130,16 @@ impl Comparison {
 
     /// Starts an exchange if one is due. `peer` picks a random member.
     pub(crate) fn on_tick(&mut self, peer: impl FnOnce() -> Option<Peer>, cx: &mut Ctx<'_>) {
-        let due = self.sync.next_wake().filter(|due| *due <= cx.now);
-        if due.is_some_and(|due| self.sync.pop_due(due))
-            && let Some(peer) = peer()
-        {
-            self.compare_now(peer, cx);
+        let due = self.sync.repeats_at().filter(|due| *due <= cx.now);
+        let is_repetition = due.is_some_and(|due| self.sync.pop_due(due));
+        if !self.sync.pop_unprompted(cx) && !is_repetition {
+            return;
+        }
+
+        match peer() {
+            Some(peer) if is_repetition => self.compare_now(peer, cx),
+            Some(peer) => self.sync.compare_with(&self.tree, peer, cx),
+            None => {}
         }
     }
 

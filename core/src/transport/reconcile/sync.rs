@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::exchange::Exchange;
 use super::{Fingerprints, Peer, Table};
 use crate::api::config::MembershipConfig;
+use crate::base::deadlines::soonest;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::transport::context::Ctx;
@@ -22,6 +23,8 @@ const DIFFERING_MEMBERS_MAX: usize = 1_024;
 
 /// For this many probe intervals after a member returns, every difference starts an exchange.
 const EAGER_PERIODS: u32 = 5;
+/// At the end of this many of those intervals, an exchange starts without a known difference.
+const UNPROMPTED_EXCHANGES: u8 = 2;
 
 /// The longest pause between exchanges that a member does not answer, in probe intervals.
 const RETRY_PERIODS_MAX: u32 = 4;
@@ -69,6 +72,8 @@ pub(crate) struct Sync {
     due: Option<Time>,
     /// Until this time every difference starts an exchange, because a member has returned.
     eager_until: Time,
+    /// The time of the next exchange without a known difference, and the number that remain, including that one.
+    unprompted: Option<(Time, u8)>,
 }
 
 impl Sync {
@@ -84,6 +89,7 @@ impl Sync {
             found_difference: false,
             due: None,
             eager_until: Time::ZERO,
+            unprompted: None,
         }
     }
 
@@ -97,17 +103,37 @@ impl Sync {
     /// (rule B26). Normally only a persistent mismatch starts one, but matching hashes from this node's side
     /// of the partition would keep resetting that wait.
     pub(crate) fn on_member_returned(&mut self, cx: &Ctx<'_>) {
-        self.eager_until = cx.now + cx.config.membership.probe_interval * EAGER_PERIODS;
+        let interval = cx.config.membership.probe_interval;
+        self.eager_until = cx.now + interval * EAGER_PERIODS;
+
+        // A partition slows down the probes, so the next root hash may be seconds away.
+        let at = self.unprompted.map_or(cx.now + interval, |(at, _)| at);
+        self.unprompted = Some((at, UNPROMPTED_EXCHANGES));
+    }
+
+    /// Removes the unprompted exchange that is due, and returns whether there was one.
+    pub(crate) fn pop_unprompted(&mut self, cx: &Ctx<'_>) -> bool {
+        let Some((_, remaining)) = self.unprompted.take_if(|(at, _)| *at <= cx.now) else { return false };
+        if remaining > 1 {
+            self.unprompted = Some((cx.now + cx.config.membership.probe_interval, remaining - 1));
+        }
+        true
     }
 
     /// Cancels the next exchange, because the node has stopped.
     pub(crate) fn stop(&mut self) {
         self.due = None;
+        self.unprompted = None;
         self.mismatch_since = None;
         self.differing.clear();
     }
 
-    pub(crate) const fn next_wake(&self) -> Option<Time> {
+    pub(crate) fn next_wake(&self) -> Option<Time> {
+        soonest(self.due, self.unprompted.map(|(at, _)| at))
+    }
+
+    /// Returns the time of the next exchange, while exchanges keep finding differences.
+    pub(crate) const fn repeats_at(&self) -> Option<Time> {
         self.due
     }
 
