@@ -36,6 +36,7 @@ struct Entry {
 
 /// Which members the node reaches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(not(feature = "udp"), allow(dead_code, reason = "only the UDP drivers report their isolation"))]
 pub(crate) enum Connectivity {
     /// The node has a peer, and a quorum if there is a roster.
     Connected,
