@@ -270,3 +270,14 @@ fn difficult_networks_meet_their_targets() {
         assert!(output.status.success(), "{rule}: {}", String::from_utf8_lossy(&output.stdout));
     }
 }
+
+// Rule C13. The member still misses its target for the delay, because its first turn as a delegate fills its uplink.
+#[test]
+#[ignore = "long"]
+fn member_with_a_thin_uplink_is_not_starved_by_forwarding() {
+    let mut benchmark = std::process::Command::new(env!("CARGO_BIN_EXE_networks"));
+    let output = benchmark.arg("975206..975207").output().expect("the benchmark starts");
+
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(report.contains(", 0 starved a member, 0 collapsed"), "{report}");
+}

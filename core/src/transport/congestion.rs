@@ -84,6 +84,8 @@ pub(crate) struct Path {
     /// The bytes since the latest record, and since the latest marker.
     unrecorded: u64,
     unmarked: u64,
+    /// When the first of the `unrecorded` bytes was sent.
+    unrecorded_since: Time,
     /// The number of complete transmissions. The caller identifies a transmission by this count.
     transmissions: u64,
     /// All transmissions up to this one have arrived or are lost.
@@ -254,6 +256,7 @@ impl Path {
             self.polls = 0;
             self.clear_in_flight(0, now);
         }
+        self.expire_unrecorded(now);
 
         let bytes = bytes as u64;
         self.in_flight += bytes;
@@ -267,6 +270,18 @@ impl Path {
         // Spread the data over the round trip, so that it does not overflow a short queue.
         let pause = self.window.time_for(bytes, self.expected_round_trip);
         self.resumes_at = (self.resumes_at.max(now - BURST_TIME) + pause).min(now + SILENCE_MAX);
+    }
+
+    /// Stops counting short datagrams that have long left the network, so that a trickle costs no echoes. A
+    /// reduced window needs those echoes to grow again.
+    fn expire_unrecorded(&mut self, now: Time) {
+        if now.since(self.unrecorded_since) >= SILENCE_MAX && self.window.bytes() >= WINDOW_INITIAL {
+            self.in_flight -= self.unrecorded;
+            self.unmarked -= core::mem::take(&mut self.unrecorded);
+        }
+        if self.unrecorded == 0 {
+            self.unrecorded_since = now;
+        }
     }
 
     /// Counts a transmission that was sent completely, or was cancelled.

@@ -322,7 +322,7 @@ fn message_evicted_everywhere_is_reported_lost() {
     lan.run(500);
 
     // The messages overflow the origin's cache, and no other member receives them.
-    lan.dropped_kinds.push(Kind::Publish);
+    lan.dropped_kinds.extend([Kind::Publish, Kind::Marker]);
     for _ in 0..100 {
         lan.send_text(1, &"big".repeat(21_000));
         lan.run(100);

@@ -20,8 +20,9 @@ const LOSSY_THRESHOLD: u16 = 1_310;
 /// The number of transmissions over which the retransmission rate is averaged.
 const LOSS_WINDOW: u16 = 64;
 
-/// How long a member that has lagged behind the others is avoided as a delegate.
-const LAGGING_FOR: Duration = Duration::from_secs(10);
+/// How long a member that has lagged behind the others is avoided as a delegate. One turn as a delegate can
+/// fill a thin uplink for ten seconds, and the member needs much longer than that to catch up.
+const LAGGING_FOR: Duration = Duration::from_secs(60);
 
 /// The links to all members that this node has sent to.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

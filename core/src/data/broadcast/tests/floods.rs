@@ -55,20 +55,38 @@ fn removing_the_rate_limit_increases_throughput() {
 #[test]
 #[ignore = "long"]
 fn lagging_member_throttles_a_sender_that_has_no_rate_limit() {
-    let accepted = |rate_bytes_max| {
-        let mut lan = lan(3, BroadcastConfig { rate_bytes_max, ..BroadcastConfig::relay() });
-        for millis in 0..400 {
-            lan.inbound_blocked = if millis % 40 < 30 { vec![3] } else { vec![] };
-            while lan.nodes[&1].pending().bytes < 1 << 19 {
-                lan.command(1, Command::Broadcast(Broadcast::new("", vec![7; 16 << 10])));
-            }
-            lan.run(1);
-        }
-        lan.nodes[&2].stats().broadcasts_delivered
-    };
+    const MESSAGE_BYTES: usize = 16 << 10;
+    let config = BroadcastConfig { rate_bytes_max: u32::MAX, ..BroadcastConfig::relay() };
+    let lead_max = u64::from(config.cache_bytes_max) / 2 / MESSAGE_BYTES as u64;
+    let mut lan = lan(3, config);
 
-    let [fixed, unlimited] = [16 << 20, u32::MAX].map(accepted);
-    assert!(unlimited < fixed * 4 / 3, "{fixed} and {unlimited} messages of 16 KiB");
+    let mut longest_lead = 0;
+    for millis in 0..400 {
+        lan.inbound_blocked = if millis % 40 < 30 { vec![3] } else { vec![] };
+        while lan.nodes[&1].pending().bytes < 1 << 19 {
+            lan.command(1, Command::Broadcast(Broadcast::new("", vec![7; MESSAGE_BYTES])));
+        }
+        lan.run(1);
+
+        let [fast, slow] = [2, 3].map(|id| lan.nodes[&id].stats().broadcasts_delivered);
+        longest_lead = longest_lead.max(fast.saturating_sub(slow));
+    }
+    assert!((lead_max / 2..=lead_max).contains(&longest_lead), "a lead of {longest_lead} messages");
+
+    lan.run(3_000);
+    let [sent, received] = [1, 3].map(|id| lan.nodes[&id].stats().broadcasts_delivered);
+    assert_eq!(received, sent, "the lagging member loses nothing");
+}
+
+// Rule C16.
+#[test]
+fn trickle_of_short_messages_costs_no_receipts() {
+    let mut lan = lan(2, BroadcastConfig::relay());
+    for _ in 0..40 {
+        lan.send_text(1, "a");
+        lan.run(500);
+    }
+    assert_eq!((lan.delivered(2).len(), lan.sent_count(Kind::Receipt)), (40, 0));
 }
 
 // Rule C13.
