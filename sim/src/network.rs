@@ -323,7 +323,7 @@ impl Network {
             }
         }
 
-        if profile.loses() && self.is_lost(now, &profile, from, to) {
+        if profile.loses() && self.draw_loss(now, &profile, from, to) {
             return Verdict::Drop(DropReason::Loss);
         }
 
@@ -342,7 +342,7 @@ impl Network {
 
     /// Returns whether a datagram is lost at random. Draws a random number even if a fixed list of losses
     /// overrides the result, so that the list does not change later random numbers.
-    fn is_lost(&mut self, now: Time, profile: &LinkProfile, from: Index, to: Index) -> bool {
+    fn draw_loss(&mut self, now: Time, profile: &LinkProfile, from: Index, to: Index) -> bool {
         let lost_by_chance = self.bursts.loses(profile, from, to, self.streams.loss.of(from.get()));
         self.loss_log
             .as_mut()

@@ -12,6 +12,8 @@ use crate::base::limits::{FRAGMENT_BYTES, FRAGMENTS_MAX};
 pub(crate) const PIECE_WINDOW: u64 = 4_096;
 /// No process reaches this number, and sums of lower ones cannot overflow.
 const PIECE_NUMBER_MAX: u64 = u64::MAX / 2;
+/// A word of an acknowledgement has one bit for each piece.
+pub(crate) const PIECES_PER_WORD: u64 = u64::BITS as u64;
 
 /// Pieces of messages for one process, and the acknowledgement of that process's pieces.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -89,8 +91,11 @@ impl<'a> ChannelFrame<'a> {
         if number < self.received_below {
             return true;
         }
-        let index = usize::try_from(number / 64 - self.received_below / 64).unwrap_or(usize::MAX);
-        self.received.get(index).is_some_and(|word| u64::from_le_bytes(*word) >> (number % 64) & 1 == 1)
+        let index = usize::try_from(number / PIECES_PER_WORD - self.received_below / PIECES_PER_WORD)
+            .unwrap_or(usize::MAX);
+        self.received
+            .get(index)
+            .is_some_and(|word| u64::from_le_bytes(*word) >> (number % PIECES_PER_WORD) & 1 == 1)
     }
 }
 
@@ -103,8 +108,8 @@ impl<'a> Body<'a> for ChannelFrame<'a> {
 
         let marker = body.u32()?;
         let [echo_count, word_count] = body.array()?;
-        let (echoes, _) = body.bytes(4 * usize::from(echo_count))?.as_chunks();
-        let (received, _) = body.bytes(8 * usize::from(word_count))?.as_chunks();
+        let (echoes, _) = body.bytes(size_of::<u32>() * usize::from(echo_count))?.as_chunks();
+        let (received, _) = body.bytes(size_of::<u64>() * usize::from(word_count))?.as_chunks();
 
         let pieces = body.rest();
         let mut reader = Reader::new(pieces);

@@ -10,6 +10,9 @@ use super::error::DecodeError;
 use super::sizes::{COMPARE_RANGE_BYTES, ITEM_BYTES, RANGE_BYTES, SUB_RANGES};
 use crate::base::id::NodeId;
 
+/// The bits of a prefix that select one of the sixteen sub-ranges.
+const BITS_PER_LEVEL: u8 = 4;
+
 /// A range of the key space: all positions that start with the first `4 · depth` bits of `prefix`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyRange {
@@ -28,7 +31,7 @@ impl KeyRange {
     /// depth.
     #[must_use]
     pub const fn new(prefix: u32, depth: u8) -> Option<Self> {
-        if depth > Self::DEPTH_MAX || (depth < Self::DEPTH_MAX && prefix << (4 * depth) != 0) {
+        if depth > Self::DEPTH_MAX || (depth < Self::DEPTH_MAX && prefix << (BITS_PER_LEVEL * depth) != 0) {
             return None;
         }
         Some(Self { prefix, depth })
@@ -38,15 +41,20 @@ impl KeyRange {
         self.depth
     }
 
+    /// Returns the position of the prefix bits that select a sub-range of a range at this depth.
+    const fn child_shift(depth: u8) -> u8 {
+        BITS_PER_LEVEL * (Self::DEPTH_MAX - 1 - depth)
+    }
+
     /// Returns one of the sixteen sub-ranges. The depth must be below `DEPTH_MAX`.
     pub(crate) fn child(self, index: u32) -> Self {
-        Self { prefix: self.prefix | index << (28 - 4 * self.depth), depth: self.depth + 1 }
+        Self { prefix: self.prefix | index << Self::child_shift(self.depth), depth: self.depth + 1 }
     }
 
     /// Returns the range of which this one is a sub-range, and its index there. The root has no parent.
     pub(crate) fn parent(self) -> Option<(Self, usize)> {
         let depth = self.depth.checked_sub(1)?;
-        let shift = 28 - 4 * depth;
+        let shift = Self::child_shift(depth);
         let index = self.prefix >> shift & 0xf;
         Some((Self { prefix: self.prefix ^ index << shift, depth }, index as usize))
     }
@@ -63,7 +71,7 @@ impl KeyRange {
 
     /// Returns the last position in the range.
     pub(crate) const fn last(self) -> u64 {
-        self.first() | if self.depth == 0 { u64::MAX } else { u64::MAX >> (4 * self.depth) }
+        self.first() | if self.depth == 0 { u64::MAX } else { u64::MAX >> (BITS_PER_LEVEL * self.depth) }
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {

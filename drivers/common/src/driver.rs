@@ -287,7 +287,7 @@ impl Driver {
 
     fn step_running(&mut self, event: Event<'_>, out: &mut Outbox) -> Option<Result<Answer, Rejected>> {
         self.report_lookup(out);
-        self.follow_wall_clock(&event, out);
+        self.correct_wall_clock(&event, out);
         let is_tick = matches!(event, Event::Tick);
         if is_tick {
             self.end_stopped_locks(out);
@@ -326,7 +326,7 @@ impl Driver {
         self.lock_users.is_starting_leave = leave.is_some();
         let answer = self.perform_actions(out, first_action);
         self.lock_users.is_starting_leave = false;
-        self.follow_leave(leave.filter(|_| matches!(answer, Some(Ok(_)))), phase);
+        self.record_leave(leave.filter(|_| matches!(answer, Some(Ok(_)))), phase);
         self.release_untaken_shards(out);
         self.submit_queued_register_requests(out);
 

@@ -173,7 +173,7 @@ impl Member {
             return Err(RequestError::malformed(text));
         }
 
-        if self.is_discovery_done(now) && self.waiting.is_empty() {
+        if self.try_finish_discovery(now) && self.waiting.is_empty() {
             match self.submit(value, now, out) {
                 Ok(()) => return Ok(()),
                 Err(Rejected::NotJoined | Rejected::Busy { .. }) => {}
@@ -196,7 +196,7 @@ impl Member {
 
     /// Submits queued values until the core rejects one.
     pub(crate) fn submit_waiting(&mut self, now: Time, out: &mut Output) {
-        if !self.is_discovery_done(now) {
+        if !self.try_finish_discovery(now) {
             return;
         }
 
@@ -208,7 +208,7 @@ impl Member {
         }
     }
 
-    fn is_discovery_done(&mut self, now: Time) -> bool {
+    fn try_finish_discovery(&mut self, now: Time) -> bool {
         if let Discovery::Until(end) = self.discovery
             && (now >= end || self.node.member_count() >= self.directory.len())
         {

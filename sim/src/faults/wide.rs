@@ -272,11 +272,11 @@ impl ExtraFaultsBuilder {
         times.sort_unstable();
         for spawn in spawns {
             let rank = times.iter().position(|at| *at == spawn.at).expect("every spawn time was recorded");
-            self.follow_up(Index::new(self.plan.nodes as usize + rank), spawn);
+            self.schedule_follow_up(Index::new(self.plan.nodes as usize + rank), spawn);
         }
     }
 
-    fn follow_up(&mut self, node: Index, spawn: PendingSpawn) {
+    fn schedule_follow_up(&mut self, node: Index, spawn: PendingSpawn) {
         let PendingSpawn { at, mut op, then } = spawn;
         match then {
             FollowUp::Nothing => {}

@@ -1,15 +1,16 @@
 //! Operations on a cluster as data, so that scenarios and fault plans can be printed and replayed.
 
+mod arguments;
 mod command;
 mod members;
 mod names;
 mod properties;
+mod serialization;
 
 use core::time::Duration;
 
 use bruit_core::{Admission, Command};
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::assertion::Assertion;
@@ -18,6 +19,9 @@ use crate::base::Index;
 use crate::network::{CutId, Family, Flap, Gray, InFlight, Lost, NetworkConfig, Partition, Translation};
 use crate::process::register_clients::FenceSource;
 use crate::process::{Answers, WallClock};
+use serialization::{first_network, inbox_bytes, is_clock_correct, one, queue_bytes};
+
+pub use arguments::{LeaderFault, RegisterAction, Release};
 
 /// One operation on a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -762,110 +766,4 @@ pub enum Op {
         /// The sender.
         node: Index,
     },
-}
-
-const fn first_network() -> u8 {
-    1
-}
-
-const fn one() -> u32 {
-    1
-}
-
-fn is_clock_correct(clock: &WallClock) -> bool {
-    *clock == WallClock::Right
-}
-
-const fn queue_bytes() -> u32 {
-    crate::process::resources::QUEUE_BYTES
-}
-
-const fn inbox_bytes() -> u32 {
-    crate::process::host::INBOX_BYTES
-}
-
-/// What [`Op::Register`] does with its key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum RegisterAction {
-    /// Reads the key.
-    Get,
-    /// Writes a generated value that is unique in the run.
-    Put,
-    /// Deletes the key.
-    Delete,
-    /// Reads all registers that start with the key.
-    List,
-}
-
-/// A fault that targets the leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum LeaderFault {
-    /// The leader is isolated from all other members.
-    Isolate,
-    /// The leader is paused.
-    Pause,
-    /// The leader crashes and restarts with its disk.
-    Crash,
-    /// The leader is isolated, and all other members immediately restart with their disks, so that they
-    /// forget the lease that they granted.
-    RestartOthers,
-}
-
-/// The order in which a resumed process handles its inbox and its timers.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Release {
-    /// Queued datagrams are handled before timers, as a correct driver does.
-    #[default]
-    InboxFirst,
-    /// Timers are handled before queued datagrams.
-    TimersFirst,
-    /// Timers are handled at a random position among the queued datagrams.
-    Random,
-}
-
-impl Serialize for Op {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Self::serialize(self, serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for Op {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        from_value(Value::deserialize(deserializer)?).map_err(D::Error::custom)
-    }
-}
-
-/// Deserializes an operation. All formats go through `Value`, so that the large derived code is compiled
-/// once.
-fn from_value(value: Value) -> Result<Op, serde_json::Error> {
-    Op::deserialize(value)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Op;
-
-    #[test]
-    fn operation_alias_is_serialized_as_the_canonical_name() {
-        let parse = |text: &str| serde_json::from_str::<Op>(text).expect("the operation is valid");
-        let partition = r#"{"op": "cut", "cut": {"isolate": {"nodes": "n1"}}}"#;
-
-        for (released, alias, text) in [
-            ("cut", "partition", partition),
-            ("cut", "partition", r#"{"op": "heal", "cut": 1}"#),
-            ("translate", "nat", r#"{"op": "translate", "node": "n1"}"#),
-            ("face", "interface", r#"{"op": "face", "nodes": "n1"}"#),
-            ("slip", "readdress", r#"{"op": "slip", "node": "n1"}"#),
-            ("thief", "spoof", r#"{"op": "thief", "node": "n1", "lasts": "1s"}"#),
-        ] {
-            let op = parse(&text.replace(released, alias));
-            assert_eq!(op, parse(text));
-            let written = serde_json::to_string(&op).expect("an operation can be written");
-            assert!(written.contains(released) && !written.contains(alias), "{written}");
-        }
-    }
 }

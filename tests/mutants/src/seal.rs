@@ -55,7 +55,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[
             (
                 SEAL,
-                "self.notice_limiter.should_report_rejected(sender, key, now).then_some(notice)",
+                "self.notice_limiter.admit_rejection_notice(sender, key, now).then_some(notice)",
                 "{ let _ = (now, notice); None }",
             ),
             (

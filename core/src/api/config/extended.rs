@@ -10,6 +10,8 @@ use crate::base::limits::REGISTERS_QUOTA_MAX;
 
 /// How often a leader renews its lease within `election.lease_term`.
 pub(crate) const TERM_RENEWALS: u32 = 10;
+/// The default `election.lease_term` of persistent voters is the lease divided by this.
+const TERMS_PER_LEASE: u32 = 5;
 
 /// Further settings of a node, in addition to its [`Config`].
 ///
@@ -138,7 +140,7 @@ impl ExtendedConfig {
 
         self.election.confirm_roster = true;
         self.election.trust_disk |= self.registers.trust_disk;
-        self.election.lease_term.get_or_insert(patience.max(lease / 5));
+        self.election.lease_term.get_or_insert(patience.max(lease / TERMS_PER_LEASE));
         self
     }
 

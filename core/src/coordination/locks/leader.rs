@@ -25,6 +25,8 @@ const UNLOCK_DELAY_MIN_DIVISOR: u32 = 250;
 const UNLOCK_DELAY_MAX_DIVISOR: u32 = 10;
 /// The first sweep waits an eighth of a lease, by when running holders have claimed their locks.
 const FIRST_SWEEP_DIVISOR: u32 = 8;
+/// An unlock is expected within this many round-trip timeouts, which leaves room for one loss.
+const UNLOCK_DELAY_TIMEOUTS: u32 = 2;
 
 /// The responses to send, grouped by requesting process and send time.
 type Responses = BTreeMap<Requester, Batches>;
@@ -34,7 +36,7 @@ fn unlock_delay_max(peers: Peers<'_>, cx: &Ctx<'_>) -> Duration {
     let lease = cx.config.election.lease;
     peers
         .timeout()
-        .map_or(lease, |timeout| timeout * 2)
+        .map_or(lease, |timeout| timeout * UNLOCK_DELAY_TIMEOUTS)
         .clamp(lease / UNLOCK_DELAY_MIN_DIVISOR, lease / UNLOCK_DELAY_MAX_DIVISOR)
 }
 

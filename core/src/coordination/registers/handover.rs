@@ -71,7 +71,7 @@ impl Successors {
         }
 
         let faster: Vec<NodeId> =
-            self.0.iter().filter(|(_, from)| env.is_due(*from)).map(|(id, _)| *id).collect();
+            self.0.iter().filter(|(_, from)| env.poll_deadline(*from)).map(|(id, _)| *id).collect();
         best_candidate(&faster, env)
     }
 }

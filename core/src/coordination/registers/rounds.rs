@@ -249,7 +249,7 @@ impl Rounds {
             None => Message::Prepare { ballot: self.ballot, ticket },
         };
 
-        self.postponed.take_if(|(_, until)| self.head.is_some() || env.is_due(*until));
+        self.postponed.take_if(|(_, until)| self.head.is_some() || env.poll_deadline(*until));
         for (id, boot) in self.awaited_processes(env) {
             if self.postponed.is_some_and(|(postponed, _)| postponed == id) {
                 continue;

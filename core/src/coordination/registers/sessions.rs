@@ -14,6 +14,8 @@ use crate::base::time::Time;
 
 /// One poll is answered with about this many bytes of repeated results, so that polls cannot flood a link.
 const REPEATED_BYTES_MAX: usize = 900;
+/// A queued request expires after the request timeout divided by this, while its client still waits.
+const QUEUE_TIME_DIVISOR: u32 = 2;
 
 /// A process that sends requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -121,8 +123,9 @@ impl Sessions {
     /// Refuses the requests that have waited for half of their timeout. An overloaded leader would otherwise
     /// execute only requests whose clients have given up.
     pub(super) fn expire_queued(&mut self, env: &mut Env<'_>) {
-        while self.queue.front().is_some_and(|(arrival, _)| env.is_due(*arrival + env.request_timeout / 2))
-            && let Some((client, seq, _)) = self.pop_request()
+        while self.queue.front().is_some_and(|(arrival, _)| {
+            env.poll_deadline(*arrival + env.request_timeout / QUEUE_TIME_DIVISOR)
+        }) && let Some((client, seq, _)) = self.pop_request()
         {
             self.send_result(client, seq, Outcome::Expired, env);
         }

@@ -28,6 +28,8 @@ use crate::base::limits::REPLICAS_MAX;
 use crate::base::time::Time;
 
 const ROUND_REQUESTS_MAX: usize = 128;
+/// A wait for replicas is reported after the request timeout divided by this, before requests time out.
+const STALL_REPORT_DIVISOR: u32 = 4;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Stage {
@@ -321,7 +323,9 @@ impl Term {
         let mut missing = match &self.stage {
             _ if self.blocked_by.is_some() => return self.blocked_by.clone(),
             Stage::Idle | Stage::Unused => return None,
-            _ if !env.is_due(self.waiting_since + env.request_timeout / 4) => return None,
+            _ if !env.poll_deadline(self.waiting_since + env.request_timeout / STALL_REPORT_DIVISOR) => {
+                return None;
+            }
             Stage::Downloading(takeover, _) => vec![takeover.source],
             Stage::Preparing | Stage::Committing => self.rounds.missing(),
         };

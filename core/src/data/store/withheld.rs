@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::entries::Entry;
 use super::map::Map;
 use super::replica::{ApplyResult, Replica};
-use super::{Store, Timer};
+use super::{REPLICA_QUOTAS_MAX, Store, Timer};
 use crate::api::error::Misbehavior;
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
@@ -196,7 +196,7 @@ impl Store {
 
         let empty = || Replica::new(Map::new(0, self.secret));
         let incoming = withheld.incoming.entry(owner).or_insert_with(empty);
-        if incoming.bytes() > cx.config.store.quota_bytes as usize * 3 {
+        if incoming.bytes() > cx.config.store.quota_bytes as usize * REPLICA_QUOTAS_MAX {
             incoming.abandon();
             return cx.stats.count_misbehavior(Misbehavior::Oversized);
         }

@@ -431,9 +431,9 @@ impl Membership {
             return;
         }
 
-        let answer = match self.members.local.identity.pending_nonce() {
+        let answer = match self.members.local.identity.respond_with_nonce() {
             Some(nonce) => Message::from(self.members.id_challenge_message(nonce)),
-            None if incarnation < local && self.may_accuse(id, cx) => {
+            None if incarnation < local && self.admit_accusation(id, cx) => {
                 let state = MemberState::Alive;
                 Accused { incarnation: local, state, removed: false, boot: local_boot }.into()
             }

@@ -33,6 +33,14 @@ use crate::wire::{Delta, Trust, Verdict};
 const SPREADING_MIN: u32 = 1_024;
 
 const DEPARTED: [MemberState; 2] = [MemberState::Left, MemberState::Down];
+/// A tombstone spreads for its lifetime divided by this, so that it stops long before any member forgets it.
+const SPREADING_TIME_DIVISOR: u64 = 2;
+/// Each limit allows this many tombstones per member of the roster, which leaves room for other members.
+const ROOM_PER_LISTED_MEMBER: usize = 2;
+/// With more spreading tombstones than the limit divided by this, peers may have stopped spreading some.
+const CROWDED_DIVISOR: usize = 2;
+/// The age of a verdict is in milliseconds.
+const NANOS_PER_MILLI: u64 = 1_000_000;
 
 /// What a node remembers about the tombstones that it has dropped.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -50,7 +58,7 @@ pub(super) struct TombstoneHistory {
 /// Returns the age in nanoseconds at which a stage ends.
 fn end_of(stage: Stage, config: &Config) -> u64 {
     let lifetime = nanos(config.membership.forget_after);
-    if stage == Stage::Spreading { lifetime / 2 } else { lifetime }
+    if stage == Stage::Spreading { lifetime / SPREADING_TIME_DIVISOR } else { lifetime }
 }
 
 impl Members {
@@ -161,7 +169,7 @@ impl Members {
 
     /// Raises a limit so that the roster's tombstones, which are never displaced, take at most half of it.
     fn with_room_for_roster(&self, limit: usize) -> usize {
-        limit.max(2 * self.roster.listed.len())
+        limit.max(ROOM_PER_LISTED_MEMBER * self.roster.listed.len())
     }
 
     /// Retires and evicts the tombstones that exceed the limits (rule B11).
@@ -227,7 +235,7 @@ impl Members {
     pub(super) fn may_lack_tombstone(&self, epoch: u64, config: &Config) -> bool {
         let is_crowded = || {
             let limit = self.spreading_limit(config).min(self.tombstone_limit(config));
-            self.history.horizon.is_some() || self.table.spreading_tombstones() > limit / 2
+            self.history.horizon.is_some() || self.table.spreading_tombstones() > limit / CROWDED_DIVISOR
         };
         epoch <= self.history.epoch_max
             && (self.history.has_forgotten || self.sync.has_converged() && is_crowded())
@@ -239,7 +247,8 @@ impl Members {
             return;
         }
 
-        let age = u32::try_from(end_of(Stage::Spreading, cx.config).div_ceil(1_000_000)).unwrap_or(u32::MAX);
+        let age =
+            u32::try_from(end_of(Stage::Spreading, cx.config).div_ceil(NANOS_PER_MILLI)).unwrap_or(u32::MAX);
         if verdict.age < age && self.table.get(verdict.id).is_none_or(Entry::is_retired_tombstone) {
             let latest = self.verdict_of(verdict.id, cx.now).unwrap_or(*verdict);
             self.history.retirements.push(Verdict { age: age.max(latest.age), ..latest });

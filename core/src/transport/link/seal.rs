@@ -249,7 +249,7 @@ impl Seal {
             KeyId::UNSEALED => Notice::Unsealed { from, sender },
             key => Notice::UnknownKey { from, sender, key },
         };
-        self.notice_limiter.should_report_rejected(sender, key, now).then_some(notice)
+        self.notice_limiter.admit_rejection_notice(sender, key, now).then_some(notice)
     }
 
     /// Makes the datagrams for the current sender's id use all keys, because they go to a duplicate process.
@@ -282,7 +282,7 @@ impl Seal {
             if !is_shared && receiver.is_live {
                 self.notice_limiter.make_room_for_mismatch(|id| find_receiver(id).is_live);
             }
-            if self.notice_limiter.should_report_mismatch(to, accepted, is_shared) {
+            if self.notice_limiter.admit_mismatch_notice(to, accepted, is_shared) {
                 notify(Notice::NoSharedKey { id: to, keys: accepted });
             }
         }

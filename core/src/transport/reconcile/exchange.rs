@@ -212,7 +212,8 @@ impl Exchange {
         }
 
         let ids: Vec<u8> = want.iter().flat_map(|id| id.0.to_le_bytes()).collect();
-        for part in ids.chunks(self.body_bytes_max(cx) / 8 * 8) {
+        let ids_per_message = self.body_bytes_max(cx) / size_of::<u64>();
+        for part in ids.chunks(ids_per_message * size_of::<u64>()) {
             self.send(from, part, BUILD_WANT, cx);
         }
 

@@ -163,7 +163,7 @@ impl MonitorReceiver {
 }
 
 /// Subscribes to all subsequent log lines.
-pub(crate) fn follow() -> MonitorReceiver {
+pub(crate) fn subscribe() -> MonitorReceiver {
     let (sender, lines) = sync_channel(MONITOR_QUEUE_MAX);
     let missed = Arc::new(AtomicU64::new(0));
     let monitor = MonitorSender { lines: sender, missed: Arc::clone(&missed) };

@@ -86,7 +86,7 @@ impl RequestHandler {
 
     /// Streams the agent's log until the client disconnects.
     pub(crate) fn monitor(&self, caller: &Caller<'_>) -> Result<Reply, Refusal> {
-        let lines = log::follow();
+        let lines = log::subscribe();
         let subscription = caller.subscribe()?;
         caller.disable_write_timeout()?;
         caller.reply(Reply::Listening {})?;

@@ -260,7 +260,7 @@ impl Driver {
     }
 
     /// Records a leave that the node has accepted, or forgets it if the node has joined again.
-    pub(super) fn follow_leave(&mut self, accepted: Option<LeaveGrace>, phase_before: Phase) {
+    pub(super) fn record_leave(&mut self, accepted: Option<LeaveGrace>, phase_before: Phase) {
         match (accepted, &mut self.lock_users.leave) {
             (Some(next), Some(current)) => current.until = current.until.min(next.until),
             (Some(first), current) => *current = Some(first),

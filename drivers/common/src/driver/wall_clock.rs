@@ -41,7 +41,7 @@ impl Driver {
     }
 
     /// Corrects the node's wall clock before an event, if the host's wall clock has been set.
-    pub(super) fn follow_wall_clock(&mut self, event: &Event<'_>, out: &mut Outbox) {
+    pub(super) fn correct_wall_clock(&mut self, event: &Event<'_>, out: &mut Outbox) {
         let is_write = matches!(event, Event::Command(Command::Kv(_) | Command::KvIfChanged(_)));
         let is_due =
             matches!(event, Event::Tick) && self.node.now() >= self.wall_clock.read_at + CLOCK_READ_INTERVAL;

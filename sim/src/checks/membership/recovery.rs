@@ -88,7 +88,7 @@ impl Check<CheckContext<'_>> for Recovery {
         }
 
         let Happening::Sent { from, to, bytes, port: BRUIT_PORT, .. } = *event else { return Ok(()) };
-        if !self.advance(cx) || self.budget.is_repeated(from, bytes) {
+        if !self.advance(cx) || self.budget.track_repeat(from, bytes) {
             return Ok(());
         }
 

@@ -14,7 +14,7 @@ use crate::base::limits::{FRAGMENT_BYTES, QUERY_TIME_MAX};
 use crate::base::time::Time;
 use crate::coordination::requests::budget;
 use crate::coordination::requests::message::HEAD_BYTES;
-use crate::wire::{ChannelFrame, PIECE_WINDOW, Piece};
+use crate::wire::{ChannelFrame, PIECE_WINDOW, PIECES_PER_WORD, Piece};
 
 /// How long an echo waits for a frame with data, such as the response to the request that it acknowledges.
 pub(super) const ECHO_DELAY: Duration = Duration::from_millis(1);
@@ -41,12 +41,15 @@ struct PieceSet {
 
 impl PieceSet {
     fn word_of(&self, number: u64) -> usize {
-        usize::try_from(number / 64 - self.below / 64).unwrap_or(usize::MAX)
+        usize::try_from(number / PIECES_PER_WORD - self.below / PIECES_PER_WORD).unwrap_or(usize::MAX)
     }
 
     fn contains(&self, number: u64) -> bool {
         number < self.below
-            || self.words.get(self.word_of(number)).is_some_and(|word| word >> (number % 64) & 1 == 1)
+            || self
+                .words
+                .get(self.word_of(number))
+                .is_some_and(|word| word >> (number % PIECES_PER_WORD) & 1 == 1)
     }
 
     /// Adds a number that is missing and within the window.
@@ -55,7 +58,7 @@ impl PieceSet {
         if index >= self.words.len() {
             self.words.resize(index + 1, 0);
         }
-        self.words[index] |= 1 << (number % 64);
+        self.words[index] |= 1 << (number % PIECES_PER_WORD);
         self.insert_below(self.below);
     }
 
@@ -68,7 +71,7 @@ impl PieceSet {
 
         self.words.drain(..self.word_of(below).min(self.words.len()));
         self.below = below;
-        if self.words.len() == 1 && self.words[0] >> (below % 64) == 0 {
+        if self.words.len() == 1 && self.words[0] >> (below % PIECES_PER_WORD) == 0 {
             self.words.clear();
         }
     }
@@ -221,7 +224,7 @@ impl Inbound {
 
     pub(super) fn check(&self) {
         assert!(
-            self.accepted.words.len() as u64 <= PIECE_WINDOW / 64 + 1,
+            self.accepted.words.len() as u64 <= PIECE_WINDOW / PIECES_PER_WORD + 1,
             "accepted pieces are in the window"
         );
         let cost: usize = self.partials.values().map(|partial| partial.cost).sum();

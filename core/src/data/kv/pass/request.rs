@@ -21,6 +21,8 @@ pub(super) const EMPTY: u64 = 0;
 const ID_BYTES: usize = size_of::<u64>();
 /// A round has one datagram of each kind of key for this many ranges of its window.
 const RANGES_PER_KEY_DATAGRAM: usize = 4;
+/// A datagram of a request has room for the headers of one message with ranges and one with keys.
+const MESSAGES_PER_DATAGRAM: usize = 2;
 
 /// What a round may ask for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +50,7 @@ pub(super) struct Request {
 
 impl Request {
     fn new(scope: Scope, window: usize, config: &Config) -> Self {
-        let room = config.short_payload_max() - 2 * RECONCILE_BYTES;
+        let room = config.short_payload_max() - MESSAGES_PER_DATAGRAM * RECONCILE_BYTES;
         Self { scope, window, room, ranges: Vec::new(), keys: Vec::new(), changing_keys: Vec::new() }
     }
 

@@ -64,7 +64,7 @@ pub(in crate::membership::swim) fn is_multicast_join(datagram: &Datagram<'_>) ->
 impl Members {
     /// Returns whether this node contacts the multicast group in this healing round. A few members on each
     /// side of a partition are enough.
-    pub(in crate::membership::swim) fn should_heal_by_multicast(&mut self) -> bool {
+    pub(in crate::membership::swim) fn draw_multicast_healing(&mut self) -> bool {
         let members = self.table.live();
         members <= EXPECTED_HEALERS || self.rng.below(members) < EXPECTED_HEALERS
     }
@@ -115,12 +115,12 @@ impl Membership {
         let header = &datagram.header;
         let is_own = (header.sender, header.boot) == (self.members.local.id, self.members.local.boot())
             && header.incarnation <= self.members.local.incarnation();
-        is_own || self.members.is_known_sender(header, from) || !self.should_respond(cx)
+        is_own || self.members.is_known_sender(header, from) || !self.draw_response(cx)
     }
 
     /// Decides at random whether to respond to a multicast Join, so that about [`EXPECTED_RESPONSES`]
     /// listeners respond.
-    fn should_respond(&mut self, cx: &Ctx<'_>) -> bool {
+    fn draw_response(&mut self, cx: &Ctx<'_>) -> bool {
         let joins = self.joiner_count.count(cx.config.membership.join_interval, cx.now);
         let listeners = joins.max(self.members.table.live());
         listeners <= EXPECTED_RESPONSES || self.members.rng.below(listeners) < EXPECTED_RESPONSES

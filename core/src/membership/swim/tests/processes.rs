@@ -111,7 +111,7 @@ fn leaving_cancels_a_pending_id_challenge() {
     assert!(lan.nodes[&1].phase() == Phase::Running);
     let mut identity = lan.nodes[&1].subsystems().membership.members.local.identity.clone();
     assert!(identity.has_recent_self_challenge(lan.now) || lan.kinds.contains_key(&wire::Kind::Ask));
-    assert_eq!(identity.pending_nonce(), None, "no challenge is pending");
+    assert_eq!(identity.respond_with_nonce(), None, "no challenge is pending");
 }
 
 // `Node::handle_into` must tolerate any clock value, even one after which no timer can be scheduled.

@@ -28,7 +28,7 @@ pub(super) struct NoticeLimiter {
 
 impl NoticeLimiter {
     /// Returns whether to notify the application of a rejected datagram, and if so records the notice.
-    pub(super) fn should_report_rejected(&mut self, sender: NodeId, key: KeyId, now: Time) -> bool {
+    pub(super) fn admit_rejection_notice(&mut self, sender: NodeId, key: KeyId, now: Time) -> bool {
         self.reported.retain(|(.., at)| now.since(*at) < INTERVAL);
         let is_reported = self.reported.iter().any(|notice| (notice.0, notice.1) == (sender, key));
         if self.reported.len() == NOTICES_MAX || is_reported {
@@ -48,7 +48,7 @@ impl NoticeLimiter {
 
     /// Returns whether to notify the application that a member shares no key with this node. The result is
     /// true once per change of the member's keys.
-    pub(super) fn should_report_mismatch(&mut self, id: NodeId, accepted: KeyIds, is_shared: bool) -> bool {
+    pub(super) fn admit_mismatch_notice(&mut self, id: NodeId, accepted: KeyIds, is_shared: bool) -> bool {
         if is_shared {
             self.mismatches.remove(&id);
             return false;
@@ -67,7 +67,7 @@ mod tests {
     fn unknown_key_notices_are_limited_to_eight_in_ten_minutes() {
         let mut limiter = NoticeLimiter::default();
         let mut count = |from: u32, now| {
-            (from..from + 100).filter(|id| limiter.should_report_rejected(NodeId(1), KeyId(*id), now)).count()
+            (from..from + 100).filter(|id| limiter.admit_rejection_notice(NodeId(1), KeyId(*id), now)).count()
         };
 
         assert_eq!(count(1, Time::ZERO), NOTICES_MAX);
@@ -80,7 +80,7 @@ mod tests {
         let mut limiter = NoticeLimiter::default();
         for id in (1..200).map(NodeId) {
             limiter.make_room_for_mismatch(|other| other == id);
-            assert!(limiter.should_report_mismatch(id, KeyIds::UNSEALED, false), "{id}");
+            assert!(limiter.admit_mismatch_notice(id, KeyIds::UNSEALED, false), "{id}");
         }
     }
 
@@ -92,7 +92,7 @@ mod tests {
         let updates = [(old, false), (old, false), (new, false), (new, true), (new, false)];
 
         assert_eq!(
-            updates.map(|(accepted, is_shared)| limiter.should_report_mismatch(id, accepted, is_shared)),
+            updates.map(|(accepted, is_shared)| limiter.admit_mismatch_notice(id, accepted, is_shared)),
             [true, false, true, false, true]
         );
     }

@@ -39,8 +39,8 @@ impl Witness {
         Ok(Self { child, socket })
     }
 
-    /// Returns whether the witness has received this signal too.
-    pub(super) fn has_received(&mut self, signal: u8) -> bool {
+    /// Resumes the witness, and asks whether it has received this signal too.
+    pub(super) fn confirm_signal(&mut self, signal: u8) -> bool {
         // Resume the witness. It is still suspended if the process group was suspended and only `bruit lock`
         // was resumed.
         let _ = kill_process(Pid::from_child(&self.child), process::Signal::CONT);

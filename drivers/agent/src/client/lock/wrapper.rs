@@ -100,7 +100,7 @@ fn supervise(
         if let Some(signal) =
             signals.read_signal().ok().flatten().and_then(|info| info.ssi_signo.try_into().ok())
         {
-            let went_to_group = witness.as_mut().is_some_and(|witness| witness.has_received(signal));
+            let went_to_group = witness.as_mut().is_some_and(|witness| witness.confirm_signal(signal));
             let _ = supervisor.write_all(&[signal, went_to_group.into()]);
         }
     }

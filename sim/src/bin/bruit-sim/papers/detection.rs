@@ -65,30 +65,26 @@ pub(super) fn run(options: &Options) -> String {
     let product = |count: u64| -> Vec<(usize, u64)> {
         (0..cases.len()).flat_map(|case| (0..count).map(move |seed| (case, seed))).collect()
     };
-
-    let crashes = product(share(CRASHES));
-    let times = in_parallel(&crashes, options, "detection, crashes", |(case, seed)| {
-        let Case { config, loss_ppm, network_start, .. } = &cases[*case];
-        let sim = subject::converged(
-            options.seed.wrapping_add(*seed),
+    let start_cluster = |case: usize, seed: u64| {
+        let Case { config, loss_ppm, network_start, .. } = &cases[case];
+        subject::converged(
+            options.seed.wrapping_add(seed),
             members,
             config,
             network(*loss_ppm),
             *network_start,
-        );
+        )
+    };
+
+    let crashes = product(share(CRASHES));
+    let times = in_parallel(&crashes, options, "detection, crashes", |(case, seed)| {
+        let sim = start_cluster(*case, *seed);
         crash(sim, options.seed.wrapping_add(*seed), 180)
     });
 
     let observations = product(share(OBSERVATION_RUNS));
     let alarms = in_parallel(&observations, options, "detection, false alarms", |(case, seed)| {
-        let Case { config, loss_ppm, network_start, .. } = &cases[*case];
-        let sim = subject::converged(
-            options.seed.wrapping_add(*seed),
-            members,
-            config,
-            network(*loss_ppm),
-            *network_start,
-        );
+        let sim = start_cluster(*case, *seed);
         count_false_positives(sim, OBSERVATION_TIME)
     });
 

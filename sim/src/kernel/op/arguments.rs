@@ -1,0 +1,46 @@
+//! The enums that select the behavior of an operation.
+
+use serde::{Deserialize, Serialize};
+
+/// What [`Op::Register`](super::Op::Register) does with its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum RegisterAction {
+    /// Reads the key.
+    Get,
+    /// Writes a generated value that is unique in the run.
+    Put,
+    /// Deletes the key.
+    Delete,
+    /// Reads all registers that start with the key.
+    List,
+}
+
+/// A fault that targets the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LeaderFault {
+    /// The leader is isolated from all other members.
+    Isolate,
+    /// The leader is paused.
+    Pause,
+    /// The leader crashes and restarts with its disk.
+    Crash,
+    /// The leader is isolated, and all other members immediately restart with their disks, so that they
+    /// forget the lease that they granted.
+    RestartOthers,
+}
+
+/// The order in which a resumed process handles its inbox and its timers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Release {
+    /// Queued datagrams are handled before timers, as a correct driver does.
+    #[default]
+    InboxFirst,
+    /// Timers are handled before queued datagrams.
+    TimersFirst,
+    /// Timers are handled at a random position among the queued datagrams.
+    Random,
+}
