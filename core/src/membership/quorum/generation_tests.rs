@@ -1,5 +1,6 @@
 //! Tests of cluster generations and stale disks, with a few nodes on a lossless network (rule E17).
 
+mod first_rosters;
 mod restored_data;
 
 use std::string::ToString;

@@ -113,7 +113,7 @@ pub(crate) struct Rosters {
     trials: Vec<Trial>,
     confirmation: Confirmation,
     /// The processes for which this node confirms the current roster, as its author or as one of them.
-    /// Without a roster, they are this directory's earlier processes that other members list as founders.
+    /// Without a confirmed roster, they are this directory's earlier processes that other members list as founders.
     founders: Founders,
     pub(crate) directory: Directory,
     /// Whether the use of registers is being written. The roster is stored after it.
@@ -314,7 +314,9 @@ impl Rosters {
 
         // A driver may configure an idle node before its disk is ready. Such a node knows no other founder.
         if peers.phase() != Phase::Idle {
-            self.directory.store(&self.founders, self.local.roster_ref, self.disk.generation(), cx);
+            // The processes that an unconfirmed node lists are founders of another roster.
+            let founders = if self.local.is_confirmed { &self.founders } else { &Founders::default() };
+            self.directory.store(founders, self.local.roster_ref, self.disk.generation(), cx);
         }
         if self.may_store_roster() && !self.directory.is_pending() && !self.awaits_register_use {
             self.disk.write(self.local.roster_ref, &self.local.bytes, cx);

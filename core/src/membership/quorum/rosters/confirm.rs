@@ -85,6 +85,16 @@ impl Rosters {
         same_generation.map(|theirs| theirs.version).max().filter(|latest| *latest < local.version)
     }
 
+    /// Whether the unconfirmed roster has lost its last holder, and a live member has a replacement. That member's
+    /// record may have arrived while this roster still outranked it, and may never change again.
+    fn must_give_way(&self, peers: Peers<'_>) -> bool {
+        let local = self.roster_to_compare(peers);
+        let replaces =
+            |(_, theirs): (NodeId, RosterRef)| theirs.is_foreign_to(local) && local.should_adopt(theirs);
+        self.fallback_version(peers).is_some()
+            || local.is_unverified() && peers.live_roster_refs().any(replaces)
+    }
+
     /// Rejects a first or forced roster whose voters could never be confirmed, because too few are running.
     pub(super) fn require_founders(
         &self,
@@ -158,7 +168,11 @@ impl Rosters {
             return;
         }
 
-        if self.fetch.is_none() && self.fallback_version(peers).is_some() {
+        // If this roster is never confirmed, a competing one may need this node for its majority (rule E17).
+        for (id, _) in peers.live_roster_refs().filter(|(_, theirs)| theirs.is_unverified()) {
+            self.note_founding_process(id, peers);
+        }
+        if self.fetch.is_none() && self.must_give_way(peers) {
             return self.fetch_newer(peers, cx);
         }
 

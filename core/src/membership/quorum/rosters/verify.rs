@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use super::{LocalRoster, RosterEvent, Rosters, Timer};
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
-use crate::api::roster::Seat;
+use crate::api::roster::{RosterVersion, Seat};
 use crate::api::roster_ref::RosterRef;
 use crate::api::status::Tally;
 use crate::base::id::{NodeId, Slot};
@@ -65,7 +65,9 @@ impl Rosters {
     /// member cannot recognise the directory unless this node advertises the process.
     pub(super) fn note_founding_process(&mut self, id: NodeId, peers: Peers<'_>) {
         let theirs = peers.roster_ref(id);
-        if self.local.roster.is_some() || !theirs.is_unverified() {
+        let knows_other_version =
+            self.local.roster.is_some() && self.local.roster_ref.version != theirs.version;
+        if !self.is_blank() || !theirs.is_unverified() || knows_other_version {
             return;
         }
 
@@ -77,9 +79,14 @@ impl Rosters {
         }
     }
 
-    /// Returns the noted processes, unless this node has a roster.
+    /// Returns the noted processes, unless this node has a confirmed or stored roster.
     pub(crate) fn founding_processes(&self) -> Option<&Founders> {
-        self.local.roster.is_none().then_some(&self.founders)
+        self.is_blank().then_some(&self.founders)
+    }
+
+    /// Whether this node has no roster, or only an unconfirmed one, which a restart would forget.
+    fn is_blank(&self) -> bool {
+        self.local.roster.is_none() || !self.local.is_confirmed && self.disk.has(RosterVersion::NONE)
     }
 
     /// Whether the founders of this roster are still a majority, and have no other. They would have stored it but
