@@ -68,6 +68,9 @@ pub struct Shared<W> {
     /// The socket used for sending. It is closed when the node stops, so that a leftover handle does not keep
     /// the port bound.
     send_socket: Mutex<Option<Arc<NodeSocket>>>,
+    /// Keeps the bulk data of different threads in order, because the node takes an overtaken datagram for lost.
+    /// It is locked while `driver` is, so its holder must neither lock the driver nor call the application.
+    send_order: Mutex<()>,
     waiters: Waiters,
     /// An empty outbox for the next command, so that a long message does not grow a new one.
     spare_outbox: Mutex<Outbox>,
@@ -113,6 +116,7 @@ impl<W: WakeUp> Shared<W> {
             reading_thread: Mutex::new(None),
             socket: socket.detached(),
             send_socket: Mutex::new(Some(Arc::new(socket))),
+            send_order: Mutex::default(),
             spare_outbox: Mutex::default(),
             new_port: NewPort::default(),
             join_interval,
@@ -264,11 +268,21 @@ impl<W: WakeUp> Shared<W> {
 
         // Get the socket before unlocking the driver, because another thread can close the socket afterwards.
         let socket = self.open_socket();
+        let is_ordered = !batched.is_empty() && socket.as_ref().is_some_and(|socket| socket.is_os_socket());
+        let turn = is_ordered.then(|| lock(&self.send_order));
         drop(driver);
+
+        let error = socket.as_ref().and_then(|socket| self.send_all(socket, out, &batched).err());
+        drop(turn);
 
         events.tell();
         if let Some(socket) = socket {
-            self.send_all(&socket, out, &batched);
+            for (to, bytes) in out.datagrams() {
+                self.trace(Direction::Out, to, bytes);
+            }
+            if let Some(error) = error {
+                self.on_send_error(&socket, &error);
+            }
             self.send_from_new_port(&socket, &new_port_sends);
         }
         out.clear();
@@ -327,8 +341,10 @@ impl<W: WakeUp> Shared<W> {
         answer.expect("every command returns a result, even after a stop")
     }
 
-    /// Sends the datagrams of `out`. Datagrams to an address in `batched` are sent in batches.
-    fn send_all(&self, socket: &NodeSocket, out: &Outbox, batched: &[SocketAddr]) {
+    /// Sends the datagrams of `out`. Datagrams to an address in `batched` are sent in batches. Returns the last
+    /// error other than a full buffer.
+    fn send_all(&self, socket: &NodeSocket, out: &Outbox, batched: &[SocketAddr]) -> io::Result<()> {
+        let mut result = Ok(());
         let mut sends = out.datagrams().map(|(to, bytes)| (to, Cow::Borrowed(bytes))).peekable();
         while let Some((to, first)) = sends.next() {
             let mut batch = GsoBatch::new(to, first);
@@ -336,24 +352,22 @@ impl<W: WakeUp> Shared<W> {
                 batch.push(bytes);
             }
 
-            let is_sent = batched.contains(&to) && socket.send_batch(&batch);
-            for bytes in batch.parts() {
-                if !is_sent && let Err(error) = socket.send(to, bytes) {
-                    self.send_errors.fetch_add(1, Ordering::Relaxed);
-                    self.on_send_error(socket, &error);
+            if batched.contains(&to) && socket.send_batch(&batch) {
+                continue;
+            }
+            for error in batch.parts().filter_map(|bytes| socket.send(to, bytes).err()) {
+                self.send_errors.fetch_add(1, Ordering::Relaxed);
+                if error.kind() != io::ErrorKind::WouldBlock {
+                    result = Err(error);
                 }
-                self.trace(Direction::Out, to, bytes);
             }
         }
+        result
     }
 
     /// Diagnoses a send error: the host may have lost the node's address, or its route for one address
     /// family.
     fn on_send_error(&self, socket: &NodeSocket, error: &io::Error) {
-        if error.kind() == io::ErrorKind::WouldBlock {
-            return;
-        }
-
         let now = self.clock.now();
         let mut next_diagnosis = lock(&self.next_diagnosis);
         if now < *next_diagnosis {
