@@ -46,9 +46,16 @@ impl<'a> Fragment<'a> {
 
 /// Splits an item into fragments. Returns `None` if the item is empty or needs more than [`FRAGMENTS_MAX`].
 pub fn fragments(bytes: &[u8]) -> Option<impl Iterator<Item = Fragment<'_>>> {
+    fragments_from(bytes, 0)
+}
+
+/// Like [`fragments`], but starts at the index `first` without visiting the earlier ones.
+pub(crate) fn fragments_from(bytes: &[u8], first: usize) -> Option<impl Iterator<Item = Fragment<'_>>> {
     let count = u8::try_from(bytes.len().div_ceil(FRAGMENT_BYTES)).ok()?;
     if count == 0 || usize::from(count) > FRAGMENTS_MAX {
         return None;
     }
-    Some((0..).zip(bytes.chunks(FRAGMENT_BYTES)).map(move |(index, bytes)| Fragment { index, count, bytes }))
+
+    let chunks = bytes.chunks(FRAGMENT_BYTES).skip(first);
+    Some((0..count).skip(first).zip(chunks).map(move |(index, bytes)| Fragment { index, count, bytes }))
 }

@@ -64,6 +64,8 @@ pub(super) struct UnfinishedDatagram {
     pub(super) prefix_checksum: u32,
     /// The number of message bytes that still fit.
     pub(super) room: usize,
+    /// Whether the receiver's send queue has already added all that it can.
+    pub(super) is_from_queue: bool,
 }
 
 /// The datagrams and bytes sent since the outbox was created.

@@ -32,6 +32,12 @@ impl Outbox {
         self.unfinished.len()
     }
 
+    /// Returns the receiver of an unfinished datagram, unless that member's send queue has written it.
+    pub(crate) fn unserved_receiver(&self, index: usize) -> Option<NodeId> {
+        let datagram = &self.unfinished[index];
+        (!datagram.is_from_queue).then_some(datagram.receiver)
+    }
+
     /// Reopens an unfinished datagram for piggybacking. Returns `None` if fewer than 16 bytes are free.
     pub(crate) fn reopen(&mut self, index: usize) -> Option<DatagramFiller<'_>> {
         let UnfinishedDatagram { entry, receiver, room, .. } = self.unfinished[index];
@@ -84,7 +90,7 @@ pub(crate) struct DatagramWriter<'a> {
     prefix_checksum: u32,
 }
 
-impl DatagramWriter<'_> {
+impl<'a> DatagramWriter<'a> {
     /// Returns the number of message bytes that still fit.
     pub(crate) const fn room(&self) -> usize {
         self.end - self.out.arena.len()
@@ -134,17 +140,33 @@ impl DatagramWriter<'_> {
         self.close(room);
     }
 
+    /// Like [`send`](Self::send), for a datagram that the receiver's send queue has filled. Only membership
+    /// updates are piggybacked.
+    pub(crate) fn send_from_queue(self) {
+        let room = self.room();
+        self.close(room).is_from_queue = true;
+    }
+
     /// Sends the datagram without piggybacking. Use this if the address is not validated (rule F6), or if the
     /// receiver would mistake piggybacked updates for part of the response.
     pub(crate) fn send_alone(self) {
         self.close(0);
     }
 
-    fn close(self, room: usize) {
+    fn close(self, room: usize) -> &'a mut UnfinishedDatagram {
         let Self { out, to, receiver, start, prefix_checksum, .. } = self;
         out.arena.put(&[0; wire::CRC_BYTES]);
-        out.unfinished.push(UnfinishedDatagram { entry: out.entries.len(), receiver, prefix_checksum, room });
+
+        let entry = out.entries.len();
         out.entries.push(Entry::Send { to, bytes: start..out.arena.len() });
+        out.unfinished.push(UnfinishedDatagram {
+            entry,
+            receiver,
+            prefix_checksum,
+            room,
+            is_from_queue: false,
+        });
+        out.unfinished.last_mut().expect("a datagram was just added")
     }
 }
 

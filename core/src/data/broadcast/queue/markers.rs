@@ -8,8 +8,8 @@ use crate::wire::{
     StoreWrite,
 };
 
-/// A receipt is not delayed beyond this many markers, so that each of them is in four receipts.
-const UNREPORTED_MAX: u8 = 32;
+/// A receipt is not delayed beyond this many markers, so that each of them is in two receipts.
+const UNREPORTED_MAX: u8 = 64;
 
 /// Generates the first number of each sequence of markers. An off-path attacker cannot guess it (rule C12).
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

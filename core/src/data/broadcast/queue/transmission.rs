@@ -11,7 +11,7 @@ use crate::base::time::Time;
 use crate::data::broadcast::log::cache::{Cache, Cached, Handle};
 use crate::transport::congestion::Path;
 use crate::wire::{
-    Content, ForwardTask, MESSAGE_BYTES, Message, PUBLISH_BYTES, Publish, RegisterBatch, fragments,
+    Content, ForwardTask, MESSAGE_BYTES, Message, PUBLISH_BYTES, Publish, RegisterBatch, fragments_from,
 };
 
 /// A message that waits to be sent to one member.
@@ -150,7 +150,8 @@ impl Transmission {
             return push(publish(Content::Whole(item)));
         }
 
-        for fragment in fragments(item.bytes()).into_iter().flatten() {
+        let first = self.fragment_mask.trailing_zeros() as usize;
+        for fragment in fragments_from(item.bytes(), first).into_iter().flatten() {
             let bit = 1 << fragment.index;
             if self.fragment_mask & bit != 0 {
                 if !push(publish(Content::Piece(fragment))) {
