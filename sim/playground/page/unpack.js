@@ -9,7 +9,18 @@ function unpack(text) {
     }
     for (let place = 0; place < 13; place++, number >>= 8n) packed[group * 13 + place] = Number(number & 255n);
   }
-  return decodeLzma(packed);
+  return mergeOperands(decodeLzma(packed));
+}
+
+/** Reverses `separate_operands` in src/lib.rs. */
+function mergeOperands(bytes) {
+  const out = new Uint8Array(bytes.length - 4);
+  let code = 4, operand = 4 + new DataView(bytes.buffer).getUint32(0, true), end = 0;
+  while (end < out.length) {
+    const byte = (out[end++] = bytes[code++]);
+    if (byte >= 0x20 && byte <= 0x22 && end < out.length) out[end++] = bytes[operand++];
+  }
+  return out;
 }
 
 /** The range decoder of LZMA. A model is an array of chances, each that of a bit 0, in 2048ths. */

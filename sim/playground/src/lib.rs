@@ -3,6 +3,7 @@
 //! What browsers unpack by themselves, gzip in base64, is half as long again.
 
 use std::io::{self, Write};
+use std::ops::RangeInclusive;
 
 use lzma_rust2::{LzmaOptions, LzmaWriter};
 
@@ -16,17 +17,39 @@ const RADIX: u128 = 124;
 /// So many bytes become so many digits.
 const GROUP: (usize, u32) = (13, 15);
 
+/// The WebAssembly opcodes `local.get`, `local.set` and `local.tee`.
+const LOCAL_OPCODES: RangeInclusive<u8> = 0x20..=0x22;
+
 /// Compresses the bytes in the `.lzma` format, without position bits, and encodes the result as text.
 ///
 /// # Errors
 /// The encoder fails.
 pub fn pack(bytes: &[u8]) -> io::Result<String> {
+    let bytes = separate_operands(bytes);
+
     let mut options = LzmaOptions::with_preset(9);
     (options.lc, options.lp, options.pb) = (6, 0, 0);
     (options.dict_size, options.nice_len) = (1 << 21, 273);
     let mut writer = LzmaWriter::new_use_header(Vec::new(), &options, Some(bytes.len() as u64))?;
-    writer.write_all(bytes)?;
+    writer.write_all(&bytes)?;
     Ok(writer.finish()?.chunks(GROUP.0).flat_map(digits).collect())
+}
+
+/// Moves the byte after each of the [`LOCAL_OPCODES`] to the end, so that code which differs only in its variables
+/// compresses better. The result starts with the number of the other bytes.
+fn separate_operands(bytes: &[u8]) -> Vec<u8> {
+    let mut code = Vec::new();
+    let mut operands = Vec::new();
+    let mut rest = bytes.iter().copied();
+    while let Some(byte) = rest.next() {
+        code.push(byte);
+        if LOCAL_OPCODES.contains(&byte) {
+            operands.extend(rest.next());
+        }
+    }
+
+    let code_len = u32::try_from(code.len()).expect("a module is smaller than 4 GiB");
+    [&code_len.to_le_bytes()[..], &code, &operands].concat()
 }
 
 /// The digits of a group, the lowest first. Its first byte is its lowest.

@@ -79,7 +79,7 @@ fn a_packed_module_is_unpacked_whole() {
         r#"process.stdout.write(unpack(require("fs").readFileSync(0, "utf8")));"#
     );
     let program = fs::read(env::current_exe().expect("it runs")).expect("it can be read");
-    for bytes in [&program[..1], &program[..10], &program[program.len() / 4..][..300_000]] {
+    for bytes in [&program[..1], b" ! ", &program[..10], &program[program.len() / 4..][..300_000]] {
         let text = pack(bytes).expect("memory takes it");
         assert!(text.bytes().all(|letter| letter.is_ascii() && !b"\0\n\r<".contains(&letter)));
         assert!(node(UNPACK, &[], &text) == bytes, "{} bytes", bytes.len());
@@ -89,6 +89,14 @@ fn a_packed_module_is_unpacked_whole() {
 #[test]
 fn the_page_is_small() {
     assert!(include_bytes!("../../../docs/playground.html").len() <= PAGE_MAX);
+}
+
+#[test]
+fn the_page_has_the_current_version() {
+    let mut manifest = include_str!("../../../Cargo.toml").lines();
+    let version = manifest.find_map(|line| line.strip_prefix("version = \"")?.strip_suffix('"'));
+    let sentence = format!("This page runs version {} ", version.expect("the workspace has a version"));
+    assert!(include_str!("../../../docs/playground.html").contains(&sentence), "regenerate the page");
 }
 
 #[test]
