@@ -20,7 +20,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             (RETRY, "catching up.\n            self.window.prolong(offset, now);", "\nlet _ = offset;"),
             (RETRY, "if was_recently_heard(child, bcx) {", "if false {"),
         ],
-        by: By::Scenario("broadcast::floods::frequently_paused_member_loses_nothing_in_flood"),
+        by: By::Unit("data::broadcast::tests::floods::flood_waits_for_a_lagging_member_that_is_still_heard"),
     },
     Mutant {
         name: "own-forward-tasks-have-no-limit",

@@ -35,7 +35,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "outdated-final-pings-are-not-repeated",
         checks: &["CM2", "CM6"],
         patches: &[("core/src/membership/swim/verdict.rs", "self.repeat_outdated_final_pings();", "")],
-        by: By::Plan("the-last-word-of-a-node-that-stood-still-is-repeated"),
+        by: By::Unit(
+            "membership::swim::tests::suspicion::late_node_repeats_its_last_final_ping_when_a_down_member_returns",
+        ),
     },
     Mutant {
         name: "a-helper-drops-late-acks",
@@ -102,7 +104,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             ".or_else(|| self.guess_forwarder(to.id, rng))",
             "",
         )],
-        by: By::Plan("a-ring-of-one-way-links-loses-lock-responses"),
+        by: By::Unit("membership::swim::tests::paths::first_attempt_is_forwarded_in_a_ring_of_one_way_links"),
     },
     Mutant {
         name: "an-ack-from-the-previous-address-counts",
@@ -122,13 +124,17 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "is_granted || is_preparing && self.proposer.round == vote_request.round",
             "is_granted || is_preparing && false",
         )],
-        by: By::Plan("two-candidates-prepare-the-same-round"),
+        by: By::Unit(
+            "coordination::election::tests::lower_of_two_candidates_that_prepare_the_same_round_gives_way",
+        ),
     },
     Mutant {
         name: "multicast-skips-a-member-with-a-short-queue",
         checks: &["CB6"],
         patches: &[("core/src/data/broadcast/submit.rs", "/ 8 / len).max(2)", "/ 8 / len)")],
-        by: By::Plan("multicast-skips-a-member-that-is-one-message-behind"),
+        by: By::Unit(
+            "data::broadcast::tests::floods::multicast_queues_large_messages_for_a_member_that_is_two_messages_behind",
+        ),
     },
     Mutant {
         name: "a-higher-epoch-is-reported-only-once",

@@ -19,7 +19,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-lost-shard-has-no-time-to-stop",
         checks: &["CH3"],
         patches: &[("core/src/coordination/shards/set.rs", "stop_grace(self.longest_ttl)", "Duration::ZERO")],
-        by: By::Scenario("shards::owner_that_reconnects_just_after_losing_its_shards_has_time_to_stop"),
+        by: By::Unit(
+            "coordination::shards::tests::failures::lost_shards_stay_unowned_while_their_reconnected_owner_stops",
+        ),
     },
     Mutant {
         name: "a-new-participant-gets-no-shards",

@@ -7,6 +7,8 @@ mod slow;
 use std::vec::Vec;
 
 use super::Leadership;
+use super::acceptor::Owner;
+use super::proposer::Stage;
 use crate::api::action::Notice;
 use crate::api::command::Command;
 use crate::api::config::{Config, ElectionMode};
@@ -360,4 +362,22 @@ fn bully_takes_the_lead_only_at_the_end_of_an_event() {
     });
     assert_eq!(election.leads(&config, lan.now), None);
     assert!(election.has_bully_wait_expired);
+}
+
+#[test]
+fn lower_of_two_candidates_that_prepare_the_same_round_gives_way() {
+    let lan = lease_cluster(3, &config(ElectionMode::Lease));
+    let stage_after_tie = |id: u64, rival: u64| {
+        let subsystems = lan.nodes[&id].subsystems();
+        let mut election = subsystems.upper.get().election.clone();
+        let prepare = election.proposer.stand(Some(lan.leader().1), lan.now);
+
+        // Each candidate has promised the round to itself, and so refuses its rival.
+        let rival = Owner { id: NodeId(rival), boot: lan.nodes[&rival].boot() };
+        with_ctx(lan.now, |cx| election.defer_to(rival, prepare, false, subsystems.membership.peers(), cx));
+        election.proposer.stage
+    };
+
+    assert_eq!(stage_after_tie(1, 2), Stage::Idle);
+    assert_eq!(stage_after_tie(2, 1), Stage::Prepare(lan.now));
 }

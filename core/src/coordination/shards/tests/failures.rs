@@ -6,7 +6,7 @@ use super::{SET, cluster, set, start};
 use crate::api::command::{Command, Write};
 use crate::base::id::NodeId;
 use crate::coordination::shards::{ShardSet, ShardsState};
-use crate::lan::Lan;
+use crate::lan::{Lan, addr};
 
 const TTL_SECS: u64 = 15;
 
@@ -160,4 +160,24 @@ fn flap_damping_does_not_affect_the_shard_assignment() {
     lan.run_workers(15_000);
     assert!(is_damped(&lan));
     assert_eq!(lan.shares(), [(1, 3), (2, 3), (3, 3), (4, 3)]);
+}
+
+// Rule H2.
+#[test]
+fn lost_shards_stay_unowned_while_their_reconnected_owner_stops() {
+    let mut lan = cluster(&set());
+    lan.side.insert(4, 1);
+    seconds_until(TTL_SECS, || {
+        lan.run(1_000);
+        lan.owned(4).is_empty()
+    });
+
+    // The application does not report that the work has stopped. Up to a second of its time has passed.
+    lan.notices.clear();
+    lan.side.clear();
+    lan.command(4, Command::Join { seeds: vec![addr(1)] });
+    assert_eq!(lan.run_workers((TTL_SECS / 3 - 1) * 1_000), 0);
+
+    lan.run_workers(5_000);
+    assert_eq!(lan.owners().len(), 12);
 }

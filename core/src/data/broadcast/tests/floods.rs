@@ -129,3 +129,47 @@ fn paused_member_gets_few_retransmissions_during_flood() {
     lan.run(5_000);
     assert_eq!(lan.delivered(2).len(), 200);
 }
+
+// Rule C13.
+#[test]
+fn flood_waits_for_a_lagging_member_that_is_still_heard() {
+    let mut lan = lan(
+        3,
+        BroadcastConfig { cache_bytes_max: 1 << 19, pending_bytes_max: 1 << 17, ..BroadcastConfig::relay() },
+    );
+
+    // Member 3 receives only short datagrams, for four times as long as a flood waits for a silent member.
+    lan.small_mtu = vec![3];
+    for millis in 0..1_000 {
+        if millis % 100 == 0 {
+            lan.send_text(3, "a");
+        }
+        if lan.nodes[&1].pending().messages == 0 {
+            lan.command(1, Command::Broadcast(Broadcast::new("", vec![7; 16 << 10])));
+        }
+        lan.run(1);
+    }
+    let accepted = lan.nodes[&1].stats().broadcasts_submitted;
+    assert!((12..=31).contains(&accepted), "{accepted} messages, of which the cache holds 31");
+
+    lan.small_mtu.clear();
+    lan.run(3_000);
+    let [sent, received] = [1, 3].map(|id| lan.nodes[&id].stats().broadcasts_delivered);
+    assert_eq!(received, sent, "the lagging member loses nothing");
+}
+
+// Rule C13.
+#[test]
+fn multicast_queues_large_messages_for_a_member_that_is_two_messages_behind() {
+    // Each message exceeds an eighth of the limit on pending bytes.
+    let mut lan = lan(3, BroadcastConfig { pending_bytes_max: 60_000, ..BroadcastConfig::bimodal() });
+    lan.inbound_blocked = vec![3];
+
+    let mut longest_queue = 0;
+    for _ in 0..30 {
+        lan.command(1, Command::Broadcast(Broadcast::new("", vec![7; 8_000])));
+        lan.run(5);
+        longest_queue = longest_queue.max(lan.nodes[&1].pending().messages);
+    }
+    assert_eq!(longest_queue, 3, "member 3 is skipped only when it is three messages behind");
+}

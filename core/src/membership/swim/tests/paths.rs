@@ -1,11 +1,13 @@
 //! Members that are unreachable at their advertised address (rules A6, B16, B17 and B18).
 
+use super::support::{table, verdict};
 use crate::api::action::Notice;
 use crate::api::command::Command;
 use crate::api::event::Event;
 use crate::api::route::Route;
-use crate::lan::{Lan, addr};
+use crate::lan::{Lan, addr, with_ctx};
 use crate::membership::swim::*;
+use crate::transport::reconcile::Peer;
 use crate::wire::{self, Join};
 
 const UNKNOWN_ADDR: SocketAddr = lifecycle::local::UNKNOWN_ADDR;
@@ -408,4 +410,30 @@ fn helper_that_bridges_a_broken_link_becomes_the_intermediary() {
 
     let prober = &lan.nodes[&1].subsystems().membership.detector.prober;
     assert_eq!(prober.intermediary, Some((NodeId(3), NodeId(2))));
+}
+
+#[test]
+fn first_attempt_is_forwarded_in_a_ring_of_one_way_links() {
+    let mut lan = Lan::new(3);
+    lan.run(5_000);
+    lan.broken = vec![(1, 3), (3, 2), (2, 1)];
+    let have_probes_failed = (0..300).any(|_| {
+        lan.run(100);
+        [2, 3]
+            .iter()
+            .all(|id| table(&lan, 1).get(NodeId(*id)).is_some_and(|entry| entry.reach().failed_probes >= 2))
+    });
+    assert!(have_probes_failed, "{:?}", lan.states(1));
+
+    let peers = lan.nodes[&1].subsystems().membership.peers();
+    assert_eq!(peers.intermediary_for(NodeId(3)), None, "no member acknowledges probes");
+
+    let to = Peer { id: NodeId(3), addr: addr(3) };
+    let message = verdict(9, MemberState::Down).into();
+    let (destinations, _) = with_ctx(lan.now, |cx| {
+        peers.send(to, &message, Attempt::First, &mut lan.rng, cx);
+        cx.out.finish();
+        cx.out.datagrams().map(|(destination, _)| destination).collect::<Vec<_>>()
+    });
+    assert_eq!(destinations, [addr(3), addr(2)]);
 }

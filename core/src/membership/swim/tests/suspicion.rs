@@ -3,7 +3,7 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::support::{converged, datagram, table, verdict};
+use super::support::{converged, datagram, deliver, membership_mut, table, verdict};
 use crate::api::action::{Action, Notice};
 use crate::api::command::{Admission, Command};
 use crate::api::config::Hearsay;
@@ -476,6 +476,36 @@ fn suspect_is_pinged_repeatedly_just_before_it_is_marked_down() {
     let gaps: Vec<Duration> = times.windows(2).map(|pair| pair[1].since(pair[0])).collect();
     let longest = gaps.iter().max().expect("final pings were sent");
     assert!(gaps.len() >= 6 && *longest < Duration::from_millis(90), "{gaps:?}");
+}
+
+// Rule B7.
+#[test]
+fn late_node_repeats_its_last_final_ping_when_a_down_member_returns() {
+    let mut lan = converged(4);
+    let incarnation = lan.nodes[&3].incarnation();
+    deliver(&mut lan, 2, addr(2), Verdict { incarnation, ..verdict(3, MemberState::Suspect) }.into());
+
+    let returning = lan.nodes[&4].incarnation();
+    let suspect = NodeId(3);
+    let now = lan.now;
+    let Membership { members, detector, .. } = membership_mut(&mut lan, 1);
+
+    with_ctx(now, |cx| {
+        members.set_verdict(NodeId(4), Claim::new(returning, MemberState::Down), now.as_nanos(), cx);
+
+        // The node is late after its first final ping, and therefore sends all six again.
+        detector.on_suspicion_due(members, suspect, cx);
+        members.postpone_suspicions(Duration::from_secs(1), cx.config);
+        for _ in 0..6 {
+            detector.on_suspicion_due(members, suspect, cx);
+        }
+
+        members.set_verdict(NodeId(4), Claim::new(returning, MemberState::Alive), now.as_nanos(), cx);
+        detector.on_suspicion_due(members, suspect, cx);
+        assert_eq!(cx.stats.downs_declared, 0, "a partition may have healed since the last ping");
+        detector.on_suspicion_due(members, suspect, cx);
+        assert_eq!(cx.stats.downs_declared, 1, "only one ping is repeated");
+    });
 }
 
 #[test]
