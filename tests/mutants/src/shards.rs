@@ -18,7 +18,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-lost-shard-has-no-time-to-stop",
         checks: &["CH3"],
-        patches: &[("core/src/coordination/shards/set.rs", "stop_grace(self.longest_ttl)", "Duration::ZERO")],
+        patches: &[(
+            "core/src/coordination/shards/set.rs",
+            "stop_grace(locks.granted_ttl(self.longest_ttl))",
+            "Duration::ZERO",
+        )],
         by: By::Unit(
             "coordination::shards::tests::failures::lost_shards_stay_unowned_while_their_reconnected_owner_stops",
         ),
