@@ -152,7 +152,7 @@ impl Ledger {
     }
 }
 
-fn messages(bytes: &[u8]) -> Option<impl Iterator<Item = Message<'_>>> {
+pub(super) fn messages(bytes: &[u8]) -> Option<impl Iterator<Item = Message<'_>>> {
     let header = wire::describe(bytes).ok()?.header;
     let datagram = wire::open(bytes, header.cluster).ok()?;
     Some(datagram.messages.map_while(Result::ok))

@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 use bruit_core::election::Leadership;
 use bruit_core::limits::LOCK_TOKENS;
 use bruit_core::locks::LockState;
+use bruit_core::wire::{LockOp, Locks, Message};
 use bruit_core::{ElectionMode, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
+use crate::checks::costs::messages;
 use crate::checks::world::voters_of;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -33,6 +35,15 @@ fn may_remove_votes(index: Index, cx: &CheckContext<'_>) -> bool {
 pub(crate) const fn is_last_tiny_token(token: u64) -> bool {
     const TINY_TOKENS: u64 = 100;
     token % LOCK_TOKENS + 1 >= TINY_TOKENS
+}
+
+/// Returns whether a leader's datagram grants the last such token of its lease.
+fn grants_last_tiny_token(bytes: &[u8], lease: u64) -> bool {
+    let is_last = |token| token / LOCK_TOKENS == lease / LOCK_TOKENS && is_last_tiny_token(token);
+    messages(bytes).into_iter().flatten().any(|message| {
+        let Message::Locks(Locks::Lock(lock)) = message else { return false };
+        lock.words.iter().any(|entry| entry.says == LockOp::Holds && is_last(entry.number))
+    })
 }
 
 /// A member that may lead.
@@ -162,6 +173,15 @@ impl Check<CheckContext<'_>> for Leaders {
                 if is_last_tiny_token(token) && cx.tiny_limits(node).is_some() =>
             {
                 self.changed_at = cx.at;
+            }
+            // The leader steps down before another member learns of its last grant.
+            Happening::Sent { from, bytes, .. } => {
+                if let Some(&Leadership::Leading { token }) = self.notified.get(&from)
+                    && cx.tiny_limits(from).is_some()
+                    && grants_last_tiny_token(bytes, token)
+                {
+                    self.changed_at = cx.at;
+                }
             }
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
                 self.notified.remove(&node);
