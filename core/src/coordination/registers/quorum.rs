@@ -73,7 +73,8 @@ pub(super) fn next_sets(
     // A new voter that has not caught up would count as a wiped disk, so the set omits it. Until all
     // have caught up, the set also keeps its former voters.
     let process = |id: NodeId| working(id).or_else(|| current.get(&id).copied());
-    let follows_voters = voters.len() <= REPLICAS_MAX && voters.iter().all(|id| process(*id).is_some());
+    let is_ready = |id: &NodeId| current.contains_key(id) || working(*id).is_some();
+    let follows_voters = voters.len() <= REPLICAS_MAX && voters.iter().all(is_ready);
     let kept = current.keys().filter(|_| !follows_voters);
 
     let mut next = ReplicaSet::new();
@@ -83,6 +84,11 @@ pub(super) fn next_sets(
         }
     }
 
+    // Every request passes here, and `working` reads a member's record, so the usual case ends first.
+    if next == *current {
+        return None;
+    }
+
     let has_majority = next.keys().filter(|id| working(**id).is_some()).count() > next.len() / 2;
-    (next != *current && has_majority).then(|| vec![current.clone(), next])
+    has_majority.then(|| vec![current.clone(), next])
 }
