@@ -11,6 +11,7 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::fmt::Write;
 
 use serde::{Deserialize, Serialize};
 
@@ -39,7 +40,11 @@ pub(super) fn parse_set_name_from_key(key: &str) -> Option<&str> {
 }
 
 pub(super) fn lock(set_name: &str, shard: u16) -> String {
-    format!("{LOCK_PREFIX}{set_name}/{shard}")
+    // Every request needs this name several times, and `format!` would reallocate it as it grows.
+    let mut name = String::with_capacity(LOCK_PREFIX.len() + set_name.len() + "/65535".len());
+    name.extend([LOCK_PREFIX, set_name, "/"]);
+    write!(name, "{shard}").expect("a string accepts any text");
+    name
 }
 
 impl Fence {
