@@ -52,7 +52,7 @@ exemptions! {
         DuplicateId: "Two processes with one id can reuse message ids and map versions until they meet",
         /// The receiver's application has vetoed the sender, or was asked to admit it.
         Veto: "A member neither delivers nor reports the broadcasts of a sender that it has not admitted",
-        /// The sender has lost its disk, and has met no member that remembers its epochs.
+        /// The sender has lost its disk or the write of its epoch, and has met no member that remembers it.
         LostEpoch: "A member that restarts without its disk can repeat an incarnation, or use a lower epoch",
         /// The member has restarted without its disk, and with a wall clock that was set back.
         ClockSetBack: "A member that restarts without its disk can repeat an incarnation",

@@ -53,9 +53,11 @@ pub(crate) struct Receiver {
     pub(crate) last_sent: Option<MessageId>,
     /// The start of the current boot, if that boot restored its record of deliveries from disk.
     pub(crate) restored_at: Option<Time>,
-    /// Whether the process has booted with a missing or stale disk since it last sent a message. If
-    /// so, it does not know its earlier epochs.
-    pub(crate) has_lost_disk: bool,
+    /// Whether the process may not know the epoch of `last_sent`. It has booted with a missing or stale disk
+    /// since, or has crashed before that epoch was durable.
+    pub(crate) has_lost_epoch: bool,
+    /// The serial number of the current boot's latest write of its epoch, until that write is durable.
+    pending_epoch_write: Option<u64>,
 }
 
 impl Receiver {
@@ -112,7 +114,7 @@ impl Receiver {
         let restored_at = persist != PersistSeen::Never
             && matches!(memory, Memory::Disk | Memory::StaleDisk | Memory::SavedDisk);
         self.restored_at = restored_at.then_some(at);
-        self.has_lost_disk |= memory != Memory::Disk;
+        self.has_lost_epoch |= memory != Memory::Disk;
     }
 }
 
@@ -268,7 +270,7 @@ impl Messages {
                 {
                     let sender = &mut self.receivers[node.get()];
                     sender.last_sent = Some(*id);
-                    sender.has_lost_disk = false;
+                    sender.has_lost_epoch = false;
                 }
             }
             Happening::Notice { node, notice: Notice::Delivered { id, .. } } => {
@@ -297,13 +299,28 @@ impl Messages {
                     }
                 }
             }
+            Happening::Storing { node, slot: Slot::Epoch, serial } => {
+                self.receivers[node.get()].pending_epoch_write = Some(serial);
+            }
+            Happening::Durable { node, slot: Slot::Epoch, serial } => {
+                self.receivers[node.get()].pending_epoch_write.take_if(|pending| *pending == serial);
+            }
             Happening::Restarted { memory: Memory::Snapshot, .. } => {}
             Happening::Restarted { node, memory } => {
                 self.pending_broadcast.remove(&node);
+                self.drop_pending_epoch_write(node);
                 self.receivers[node.get()].restart(at, memory, config.broadcast.persist_seen);
             }
             _ => {}
         }
+    }
+
+    /// Ends a boot's write of its epoch. A node does not wait for that write (rule A1), so the boot may have
+    /// sent messages in an epoch that its disk lacks.
+    fn drop_pending_epoch_write(&mut self, node: Index) {
+        let has_sent = self.receiver(node).last_sent.is_some_and(|id| self.is_from_current_boot(node, id));
+        let sender = &mut self.receivers[node.get()];
+        sender.has_lost_epoch |= sender.pending_epoch_write.take().is_some() && has_sent;
     }
 
     fn accept(&mut self, at: Time, node: Index, id: MessageId, nodes: &dyn Nodes) {

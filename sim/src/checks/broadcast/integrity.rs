@@ -55,7 +55,7 @@ impl Integrity {
             Some(last) if last.epoch == id.epoch => id.seq == last.seq + 1,
             Some(last) if last.epoch > id.epoch => {
                 let is_from_current_boot = cx.messages.is_from_current_boot(node, last);
-                let lost_epoch = Exemption::LostEpoch.when(cx.messages.receiver(node).has_lost_disk);
+                let lost_epoch = Exemption::LostEpoch.when(cx.messages.receiver(node).has_lost_epoch);
                 id.seq == 1 && !is_from_current_boot && cx.is_excused(lost_epoch)
             }
             _ => id.seq == 1,
@@ -97,10 +97,11 @@ impl Check<CheckContext<'_>> for Integrity {
 
 #[cfg(test)]
 mod tests {
-    use bruit_core::{Broadcast, Command, Rejected};
+    use bruit_core::{Broadcast, Command, Rejected, Slot};
 
+    use crate::base::Index;
     use crate::checks::fixture::{FIRST, Fixture, message};
-    use crate::kernel::Memory;
+    use crate::kernel::{Happening, Memory};
 
     #[test]
     fn delivery_of_an_unsent_message_is_detected() {
@@ -142,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn epoch_may_decrease_only_after_a_disk_is_lost() {
+    fn epoch_may_decrease_after_a_disk_is_lost() {
         let boots = |memory, epochs: [u64; 2]| {
             let mut history = Fixture::new(2, "CB1");
             history.broadcasts_in(0, 5, 1, b"a");
@@ -156,6 +157,28 @@ mod tests {
         boots(Memory::Amnesia, [4, 3]).assert_passes();
         boots(Memory::Amnesia, [4, 5]).assert_violation("n1:5:1 after n1:4:1");
         boots(Memory::Disk, [6, 4]).assert_violation("n1:4:1 after n1:6:1");
+    }
+
+    #[test]
+    fn crash_excuses_a_lower_epoch_only_if_the_used_epoch_was_not_durable() {
+        let (node, slot, serial) = (Index::new(0), Slot::Epoch, 1);
+        let write = Happening::Storing { node, slot, serial };
+        let durable = Happening::Durable { node, slot, serial };
+        let restarts_after = |meanwhile: &dyn Fn(&mut Fixture) -> &mut Fixture| {
+            let mut history = Fixture::new(2, "CB1");
+            meanwhile(history.observes(&write).broadcasts_in(0, 5, 1, b"a"));
+            history.crashes(0).restarts_with(0, 4, Memory::Disk).broadcasts_in(0, 4, 1, b"a");
+            history
+        };
+
+        restarts_after(&|history| history).assert_passes();
+        restarts_after(&|history| history.observes(&durable)).assert_violation("n1:4:1 after n1:5:1");
+
+        // The lost write of a later boot leaves the used epoch on the disk.
+        restarts_after(&|history| {
+            history.observes(&durable).crashes(0).restarts_with(0, 6, Memory::Disk).observes(&write)
+        })
+        .assert_violation("n1:4:1 after n1:5:1");
     }
 
     #[test]
