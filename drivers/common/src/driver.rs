@@ -559,7 +559,8 @@ impl Driver {
     /// Returns whether the event loop must be woken because it would sleep past the next tick.
     #[must_use]
     pub fn must_wake_loop(&self) -> bool {
-        self.next_wake().is_some_and(|wake| wake < self.asleep_until)
+        // Under load, the loop has usually been woken already, which saves searching all timers.
+        self.asleep_until > Time::ZERO && self.next_wake().is_some_and(|wake| wake < self.asleep_until)
     }
 
     /// Returns [`must_wake_loop`](Self::must_wake_loop), and assumes that the caller then wakes the loop.

@@ -161,7 +161,8 @@ impl<A: App> Host<A> {
 
         self.resources.outlet.on_loop_runs();
         let from = self.shared().sender(from);
-        self.turn.shared().step(Event::Datagram { from, bytes }, &mut self.out);
+        let shared = self.turn.shared();
+        shared.step(shared.lock(), [Event::Datagram { from, bytes }], &mut self.out);
         self.deliver_notices();
     }
 

@@ -32,13 +32,18 @@ pub(crate) struct ResultSender<T, E>(Arc<Channel<Result<T, E>>>);
 
 impl<T, E> ResultSender<T, E> {
     pub(crate) fn send(self, result: Result<T, E>) {
+        self.send_and_wake(result, Waker::wake);
+    }
+
+    /// Like [`send`](Self::send), but passes the waker of a waiting task to `wake`.
+    pub(crate) fn send_and_wake(self, result: Result<T, E>, wake: impl FnOnce(Waker)) {
         let mut state = self.0.lock();
         state.result = Some(result);
         let task = state.task.take();
         drop(state);
 
         match task {
-            Some(task) => task.wake(),
+            Some(task) => wake(task),
             None => self.0.completed.notify_one(),
         }
     }

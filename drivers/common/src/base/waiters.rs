@@ -48,6 +48,8 @@ pub(crate) struct Waiters(Arc<Mutex<Registry>>);
 struct Registry {
     topics: BTreeMap<Topic, BTreeMap<u64, Waker>>,
     created: u64,
+    /// The wake-ups that are due, in order. It is `Some` only while a [`DeferredWakes`] exists.
+    deferred: Option<Vec<Waker>>,
 }
 
 impl Waiters {
@@ -62,17 +64,27 @@ impl Waiters {
     }
 
     pub(crate) fn wake(&self, topic: &Topic) {
-        let wakers = self.lock().topics.remove(topic);
-        for waker in wakers.into_iter().flat_map(BTreeMap::into_values) {
-            waker.wake();
-        }
+        let Some(wakers) = self.lock().topics.remove(topic) else { return };
+        self.wake_tasks(wakers.into_values());
     }
 
     pub(crate) fn wake_all(&self) {
         let topics = std::mem::take(&mut self.lock().topics);
-        for waker in topics.into_values().flat_map(BTreeMap::into_values) {
-            waker.wake();
+        self.wake_tasks(topics.into_values().flat_map(BTreeMap::into_values));
+    }
+
+    pub(crate) fn wake_tasks(&self, wakers: impl IntoIterator<Item = Waker>) {
+        if let Some(deferred) = &mut self.lock().deferred {
+            return deferred.extend(wakers);
         }
+        wakers.into_iter().for_each(Waker::wake);
+    }
+
+    /// Delays all wake-ups until the result is dropped, which should be after the driver is unlocked. Waking a
+    /// task of another thread takes a system call, and that task would then block on the driver.
+    pub(crate) fn defer(&self) -> DeferredWakes<'_> {
+        self.lock().deferred.get_or_insert_default();
+        DeferredWakes(self)
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "other notices change only the status")]
@@ -93,6 +105,17 @@ impl Waiters {
             }
             _ => {}
         }
+    }
+}
+
+/// Wakes the deferred tasks when it is dropped, so that even a panic loses no wake-up.
+#[must_use = "dropping it ends the delay"]
+pub(crate) struct DeferredWakes<'a>(&'a Waiters);
+
+impl Drop for DeferredWakes<'_> {
+    fn drop(&mut self) {
+        let deferred = self.0.lock().deferred.take();
+        deferred.into_iter().flatten().for_each(Waker::wake);
     }
 }
 
@@ -157,5 +180,23 @@ mod tests {
 
         drop(all);
         assert!(waiters.lock().topics.is_empty());
+    }
+
+    #[test]
+    fn deferred_wake_ups_keep_their_order_and_later_ones_are_immediate() {
+        let waiters = Waiters::default();
+        let (sender, woken) = channel();
+        let waker = |index| Waker::from(Arc::new(Reporter(index, sender.clone())));
+        let waiter = waiters.add(Topic::Kv);
+        waiter.register(&waker(1));
+
+        let deferred = waiters.defer();
+        waiters.wake_tasks([waker(0)]);
+        waiters.wake(&Topic::Kv);
+        assert_eq!(woken.try_iter().count(), 0);
+
+        drop(deferred);
+        waiters.wake_tasks([waker(2)]);
+        assert!(woken.try_iter().eq([0, 1, 2]));
     }
 }

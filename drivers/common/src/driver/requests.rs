@@ -121,7 +121,9 @@ impl Driver {
                 self.request_callers.taken = Some(request);
             }
             Notice::RequestEnded { id, result } => match self.request_callers.in_flight.remove(&id) {
-                Some(caller) => caller.send(result.map_err(error_for)),
+                Some(caller) => {
+                    caller.send_and_wake(result.map_err(error_for), |task| self.waiters.wake_tasks([task]));
+                }
                 None => return Some(Notice::RequestEnded { id, result }),
             },
             other => return Some(other),

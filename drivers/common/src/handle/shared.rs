@@ -25,7 +25,7 @@ use bruit_core::{Answer, Command, Event, Node, NodeId, Outbox, PingId, Rejected,
 
 use crate::base::clock::Clock;
 use crate::base::trouble::Trouble;
-use crate::base::waiters::{Topic, Waiter, Waiters};
+use crate::base::waiters::{DeferredWakes, Topic, Waiter, Waiters};
 use crate::discovery::sources::Sources;
 use crate::disk::keyring::KeyWatch;
 use crate::disk::state::StateError;
@@ -248,15 +248,27 @@ impl<W: WakeUp> Shared<W> {
         Ok(ping)
     }
 
-    /// Handles one event and sends the resulting datagrams. Only the event loop may call this method. If
+    /// Handles events and sends the resulting datagrams. Only the event loop may call this method. If
     /// another thread called it, the loop could sleep past a new deadline.
-    pub(crate) fn step(&self, event: Event<'_>, out: &mut Outbox) {
-        let mut driver = self.lock();
-        driver.step(event, out);
-        self.end_step(driver, out);
+    pub(crate) fn step<'a>(
+        &self,
+        mut driver: MutexGuard<'_, Driver>,
+        events: impl IntoIterator<Item = Event<'a>>,
+        out: &mut Outbox,
+    ) {
+        let wakes = self.waiters.defer();
+        for event in events {
+            driver.step(event, out);
+        }
+        self.end_step(driver, Some(wakes), out);
     }
 
-    fn end_step(&self, mut driver: MutexGuard<'_, Driver>, out: &mut Outbox) {
+    fn end_step(
+        &self,
+        mut driver: MutexGuard<'_, Driver>,
+        wakes: Option<DeferredWakes<'_>>,
+        out: &mut Outbox,
+    ) {
         let new_port_sends = driver.take_sends_anew();
         let events = driver.take_log();
         let batched = driver.take_batch_receivers();
@@ -275,6 +287,8 @@ impl<W: WakeUp> Shared<W> {
         let error = socket.as_ref().and_then(|socket| self.send_all(socket, out, &batched).err());
         drop(turn);
 
+        // A log subscriber can block, which must not delay the notice of a lost lock.
+        drop(wakes);
         events.tell();
         if let Some(socket) = socket {
             for (to, bytes) in out.datagrams() {
@@ -314,26 +328,12 @@ impl<W: WakeUp> Shared<W> {
         });
 
         let must_wake = driver.claim_wake_up();
-        self.end_step(driver, &mut out);
+        self.end_step(driver, None, &mut out);
         *lock(&self.spare_outbox) = out;
         if must_wake {
             self.wake_up.wake_loop();
         }
         result
-    }
-
-    /// Like [`step`](Self::step), for a batch of datagrams from one sender.
-    pub(crate) fn step_datagrams<'a>(
-        &self,
-        from: SocketAddr,
-        datagrams: impl Iterator<Item = &'a [u8]>,
-        out: &mut Outbox,
-    ) {
-        let mut driver = self.lock();
-        for bytes in datagrams {
-            driver.step(Event::Datagram { from, bytes }, out);
-        }
-        self.end_step(driver, out);
     }
 
     fn command_locked(driver: &mut Driver, command: Command, out: &mut Outbox) -> Result<Answer, Rejected> {

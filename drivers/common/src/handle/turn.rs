@@ -147,17 +147,19 @@ impl<W: WakeUp> Turn<W> {
         for bytes in datagrams() {
             self.shared.trace(Direction::In, from, bytes);
         }
-        self.shared.step_datagrams(from, datagrams(), &mut self.out);
+        let events = datagrams().map(|bytes| Event::Datagram { from, bytes });
+        self.shared.step(self.shared.lock(), events, &mut self.out);
     }
 
     /// Runs the node's tick if it is due.
     pub fn tick_if_due(&mut self) {
-        let wake = self.shared.lock().next_wake();
+        let driver = self.shared.lock();
+        let wake = driver.next_wake();
         let now = self.shared.clock().now();
         let last_turn = std::mem::replace(&mut self.last_turn, now);
         let Some(due) = wake.filter(|wake| *wake <= now) else { return };
 
-        self.shared.step(Event::Tick, &mut self.out);
+        self.shared.step(driver, [Event::Tick], &mut self.out);
         self.warn_if_starved(now.since(due.max(last_turn)), now);
     }
 
