@@ -58,6 +58,8 @@ pub(crate) struct Receiver {
     pub(crate) has_lost_epoch: bool,
     /// The serial number of the current boot's latest write of its epoch, until that write is durable.
     pending_epoch_write: Option<u64>,
+    /// The same for the epoch of `last_sent`. A node sends without waiting for that write (rule A1).
+    used_epoch_write: Option<u64>,
 }
 
 impl Receiver {
@@ -114,7 +116,10 @@ impl Receiver {
         let restored_at = persist != PersistSeen::Never
             && matches!(memory, Memory::Disk | Memory::StaleDisk | Memory::SavedDisk);
         self.restored_at = restored_at.then_some(at);
-        self.has_lost_epoch |= memory != Memory::Disk;
+
+        self.has_lost_epoch |= memory != Memory::Disk || self.used_epoch_write.is_some();
+        self.pending_epoch_write = None;
+        self.used_epoch_write = None;
     }
 }
 
@@ -271,6 +276,7 @@ impl Messages {
                     let sender = &mut self.receivers[node.get()];
                     sender.last_sent = Some(*id);
                     sender.has_lost_epoch = false;
+                    sender.used_epoch_write = sender.pending_epoch_write;
                 }
             }
             Happening::Notice { node, notice: Notice::Delivered { id, .. } } => {
@@ -303,24 +309,17 @@ impl Messages {
                 self.receivers[node.get()].pending_epoch_write = Some(serial);
             }
             Happening::Durable { node, slot: Slot::Epoch, serial } => {
-                self.receivers[node.get()].pending_epoch_write.take_if(|pending| *pending == serial);
+                let sender = &mut self.receivers[node.get()];
+                sender.pending_epoch_write.take_if(|write| *write <= serial);
+                sender.used_epoch_write.take_if(|write| *write <= serial);
             }
             Happening::Restarted { memory: Memory::Snapshot, .. } => {}
             Happening::Restarted { node, memory } => {
                 self.pending_broadcast.remove(&node);
-                self.drop_pending_epoch_write(node);
                 self.receivers[node.get()].restart(at, memory, config.broadcast.persist_seen);
             }
             _ => {}
         }
-    }
-
-    /// Ends a boot's write of its epoch. A node does not wait for that write (rule A1), so the boot may have
-    /// sent messages in an epoch that its disk lacks.
-    fn drop_pending_epoch_write(&mut self, node: Index) {
-        let has_sent = self.receiver(node).last_sent.is_some_and(|id| self.is_from_current_boot(node, id));
-        let sender = &mut self.receivers[node.get()];
-        sender.has_lost_epoch |= sender.pending_epoch_write.take().is_some() && has_sent;
     }
 
     fn accept(&mut self, at: Time, node: Index, id: MessageId, nodes: &dyn Nodes) {

@@ -174,7 +174,10 @@ mod tests {
         restarts_after(&|history| history).assert_passes();
         restarts_after(&|history| history.observes(&durable)).assert_violation("n1:4:1 after n1:5:1");
 
-        // The lost write of a later boot leaves the used epoch on the disk.
+        // The lost write of a later epoch leaves the used one on the disk, in the same boot or in the next.
+        let later_write = Happening::Storing { node, slot, serial: serial + 1 };
+        restarts_after(&|history| history.observes(&durable).observes(&later_write))
+            .assert_violation("n1:4:1 after n1:5:1");
         restarts_after(&|history| {
             history.observes(&durable).crashes(0).restarts_with(0, 6, Memory::Disk).observes(&write)
         })
