@@ -192,6 +192,13 @@ fn create_table(rounds: &mut Rounds, env: &Env<'_>) -> Result<Takeover, Obstacle
     }
     let first_set = first_set(rounds, env)?;
 
+    // A leader without registers can remove the vote of the only replica. If that member fails afterwards, no
+    // operator has given up its copy, and its return loses nothing.
+    let is_awaited = |id: &NodeId| rounds.response(*id).is_none() && env.directory.has_current_roster(*id);
+    if env.is_in_use && holders.iter().any(is_awaited) {
+        return Err(Obstacle::Waiting);
+    }
+
     // A voter that knows of earlier registers reports them like a foreign table. The records matter for the
     // tables that the fact omits: those without a disk, and those of another origin.
     let has_earlier_table = env.register_use() > RegisterUse::None

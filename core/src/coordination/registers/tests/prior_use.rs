@@ -4,11 +4,12 @@ use super::{Cluster, node_ids, unavailable};
 use crate::api::command::Command;
 use crate::api::event::Event;
 use crate::base::id::Slot;
-use crate::coordination::registers::RegisterState::NeedsRecovery;
+use crate::coordination::registers::RegisterState::{NeedsRecovery, WaitingFor};
 use crate::coordination::registers::codec::Codec as _;
 use crate::coordination::registers::message::Stamp;
 use crate::coordination::registers::table::Table;
 use crate::coordination::registers::{LogLoss, Recovery, RegisterRequest, RegisterResponse};
+use crate::node::Node;
 use crate::node::readiness::Readiness;
 
 const ABSENT: super::RegisterResult = Ok(RegisterResponse::Value(None));
@@ -57,6 +58,51 @@ fn removal_of_the_voter_with_the_last_copy_needs_a_recovery() {
     cluster.restart(&[3]);
     assert_eq!(cluster.recover(Recovery::Latest), Ok(RegisterResponse::Recovered));
     assert_eq!(cluster.value(), "first");
+}
+
+#[test]
+fn voter_that_is_removed_after_its_failure_is_not_awaited() {
+    let mut cluster = Cluster::new();
+    cluster.crash(3);
+    cluster.roll_back_registers(&[1, 2], 0);
+    cluster.restart(&[1, 2]);
+    cluster.change_voters(&[1, 2]);
+
+    cluster.assert_needs_recovery(&[1, 2]);
+}
+
+/// Returns a cluster in which a leader without registers has removed the vote of member 1, which has the only
+/// copy. Member 1 has then crashed, and the leader was upgraded.
+fn cluster_with_stranded_copy() -> Cluster {
+    let mut cluster = Cluster::with_voters(&[1], |_| {});
+    cluster.put("first");
+    cluster.restart_as(&[2], Node::without_registers);
+    cluster.change_voters(&[1, 2]);
+    cluster.lan.command(1, Command::GiveUpVote);
+    cluster.lan.run(25_000);
+    cluster.lan.command(1, Command::KeepVote);
+    cluster.lan.run(2_000);
+
+    cluster.crash(1);
+    cluster.restart(&[2]);
+    cluster
+}
+
+#[test]
+fn former_voter_that_fails_with_the_only_copy_is_awaited() {
+    let mut cluster = cluster_with_stranded_copy();
+    assert_eq!(cluster.get(), unavailable(WaitingFor(node_ids(&[1]))));
+
+    cluster.restart(&[1]);
+    assert_eq!(cluster.value(), "first");
+}
+
+#[test]
+fn recovery_ends_the_wait_for_a_former_voter() {
+    let mut cluster = cluster_with_stranded_copy();
+
+    assert_eq!(cluster.recover(Recovery::Empty), Ok(RegisterResponse::Recovered));
+    cluster.put("second");
 }
 
 #[test]

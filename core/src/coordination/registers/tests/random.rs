@@ -68,6 +68,10 @@ impl Directory for ClusterView {
         false
     }
 
+    fn has_current_roster(&self, _: NodeId) -> bool {
+        true
+    }
+
     fn last_token(&self, _: u64) -> u64 {
         u64::MAX
     }

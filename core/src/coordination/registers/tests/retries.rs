@@ -52,6 +52,10 @@ impl Directory for AllLive {
         false
     }
 
+    fn has_current_roster(&self, _: NodeId) -> bool {
+        true
+    }
+
     fn last_token(&self, lease: u64) -> u64 {
         lease
     }
