@@ -151,9 +151,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-request-waits-for-minutes",
         checks: &["CB4", "CB6", "CB10"],
         patches: &[(
-            REPAIR,
-            "retry_delay(response_timeout(bcx), schedule.attempts, settings.lost_after);",
-            "retry_delay(response_timeout(bcx), schedule.attempts, settings.lost_after) * 1_000;",
+            "core/src/data/broadcast/repair/schedule.rs",
+            "retry_delay(timeout, self.attempts, lost_after);",
+            "retry_delay(timeout, self.attempts, lost_after) * 1_000;",
         )],
         by: By::Unit("data::broadcast::tests::failing_repair_requests_are_paced"),
     },

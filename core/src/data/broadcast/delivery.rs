@@ -79,7 +79,7 @@ impl Broadcast {
         // Otherwise this node would keep requesting messages that the relay is about to deliver.
         if publish.content != Content::Offer {
             let (parts, bcx) = &mut self.parts(peers, cx);
-            parts.repair.postpone_request_if_in_flight(id, from.id, publish.errand, bcx);
+            parts.repair.postpone_request_if_in_flight(id, from.id, publish, bcx);
         }
         if self.log.has(Payload::Broadcast(id)) {
             self.log.on_duplicate(id);

@@ -6,6 +6,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::config::Order;
 use crate::base::collections::collect_by_insertion;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -27,7 +28,7 @@ const FRAGMENT_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The last attempt to find messages that have been missing for `lost_after`: members are asked one by one
 /// before the messages are declared lost.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Poll {
     pub(super) started_at: Time,
     /// The messages that none of the polled members has.
@@ -39,15 +40,21 @@ pub(super) struct Poll {
     pub(super) known: u64,
     /// Whether this poll repeats one in which members were silent.
     is_repeated: bool,
+    /// Whether this poll repeats one in which members responded.
+    pub(super) renews_responses: bool,
 }
 
 impl Poll {
-    /// Starts a poll for these messages. Members that were `silent` in the previous poll get one more
-    /// attempt.
-    pub(super) fn new(unavailable: Ranges, silent: impl Iterator<Item = NodeId>, now: Time) -> Self {
-        let attempts: BTreeMap<_, _> = collect_by_insertion(silent.map(|id| (id, POLL_ATTEMPTS - 1)));
+    pub(super) fn new(unavailable: Ranges, now: Time) -> Self {
+        Self { started_at: now, unavailable, ..Self::default() }
+    }
+
+    /// Discards the responses, and polls for these messages. Each silent member gets one more attempt.
+    pub(super) fn restart(&mut self, unavailable: Ranges, now: Time) {
+        let attempts: BTreeMap<_, _> = collect_by_insertion(self.silent().map(|id| (id, POLL_ATTEMPTS - 1)));
         let is_repeated = !attempts.is_empty();
-        Self { started_at: now, unavailable, responded: Vec::new(), attempts, known: 0, is_repeated }
+        let renews_responses = !self.responded.is_empty();
+        *self = Self { attempts, is_repeated, renews_responses, ..Self::new(unavailable, now) };
     }
 
     /// Counts a request to a member. Requests are never forwarded, so a member that is alive only through
@@ -79,7 +86,7 @@ impl Poll {
     }
 
     /// The members that were asked and have not answered.
-    pub(super) fn silent(&self) -> impl Iterator<Item = NodeId> {
+    fn silent(&self) -> impl Iterator<Item = NodeId> {
         self.attempts.keys().copied().filter(|id| !self.responded.contains(id))
     }
 
@@ -126,26 +133,49 @@ pub(super) struct Patience(BTreeMap<NodeId, FruitlessPolls>);
 struct FruitlessPolls {
     since: Time,
     count: u8,
+    /// The first missing message that the member has, or may have.
+    awaited: u64,
     /// Until this time, the member's response is probably queued behind data that is arriving.
     queued_until: Time,
 }
 
 impl Patience {
-    pub(super) fn on_polled(&mut self, id: NodeId, now: Time) {
-        let polls = self.0.entry(id).or_insert(FruitlessPolls { since: now, count: 0, queued_until: now });
+    pub(super) fn on_polled(&mut self, id: NodeId, first_missing: u64, now: Time) {
+        let new = FruitlessPolls { since: now, count: 0, awaited: first_missing, queued_until: now };
+        let polls = self.0.entry(id).or_insert(new);
         polls.count = polls.count.saturating_add(1);
+        polls.awaited = polls.awaited.max(first_missing);
     }
 
-    /// Records that a member has sent some of the messages, or has confirmed that it has none.
+    /// Records the first missing message that a member offers. If it has none, its polls were not in vain.
+    pub(super) fn on_response(&mut self, id: NodeId, offered: Option<u64>) {
+        match (self.0.get_mut(&id), offered) {
+            (Some(polls), Some(seq)) => polls.awaited = polls.awaited.max(seq),
+            _ => self.on_progress(id),
+        }
+    }
+
+    /// Restarts the wait for a member, because a part of its response has arrived.
     pub(super) fn on_progress(&mut self, id: NodeId) {
         self.0.remove(&id);
     }
 
-    /// Records that a member offers the messages, and that a full fragment of any payload has arrived from it
-    /// at `fragment_at`. The link then works in both directions, and carries long datagrams.
-    pub(super) fn on_queued(&mut self, id: NodeId, fragment_at: Time) {
+    /// Records a whole message in a member's response.
+    ///
+    /// Per-origin order cannot deliver a message after the awaited one, and such messages may never end. They
+    /// show only that the awaited one may be queued behind them.
+    pub(super) fn on_message(&mut self, id: NodeId, seq: u64, order: Order, now: Time) {
+        if order == Order::Origin && self.0.get(&id).is_some_and(|polls| seq > polls.awaited) {
+            self.on_queued(id, now);
+        } else {
+            self.on_progress(id);
+        }
+    }
+
+    /// Records that a member's send queue was draining at `arrived_at`, so its response may just be late.
+    pub(super) fn on_queued(&mut self, id: NodeId, arrived_at: Time) {
         if let Some(polls) = self.0.get_mut(&id) {
-            polls.queued_until = fragment_at + FRAGMENT_PAUSE_MAX;
+            polls.queued_until = polls.queued_until.max(arrived_at + FRAGMENT_PAUSE_MAX);
         }
     }
 
@@ -176,7 +206,7 @@ mod tests {
             gaps: gaps.iter().copied().collect(),
         };
 
-        let mut poll = Poll::new(Ranges::of(vec![(1, 9), (20, 29)]), core::iter::empty(), Time::ZERO);
+        let mut poll = Poll::new(Ranges::of(vec![(1, 9), (20, 29)]), Time::ZERO);
         poll.on_response(NodeId(3), &state(5, 22, &[(8, 8)], false));
         assert_eq!((poll.unavailable.as_slice(), poll.known), (&[(1, 4), (8, 8), (23, 29)][..], 22));
 

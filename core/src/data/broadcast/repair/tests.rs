@@ -2,9 +2,11 @@
 
 use super::*;
 use crate::api::config::Config;
+use crate::base::limits::FRAGMENT_BYTES;
 use crate::data::broadcast::Broadcast;
 use crate::lan::{Lan, with_ctx};
 use crate::transport::context::Ctx;
+use crate::wire::{Content, Fragment};
 
 const ORIGIN: NodeId = NodeId(2);
 
@@ -89,18 +91,36 @@ impl Search {
         panic!("the poll does not end");
     }
 
-    /// Returns for how many seconds the repair waits for an origin that only offers the messages.
-    fn seconds_of_patience(&mut self, each_step: impl Fn(&mut Repairs, Time)) -> u64 {
+    /// Returns for how many seconds the repair waits for an origin that only offers the messages, unless it
+    /// waits for ten minutes.
+    fn seconds_of_patience(&mut self, each_step: impl Fn(&mut Self)) -> Option<u64> {
         let start = self.now;
         while !self.schedule().patience.has_ended(ORIGIN, self.config.broadcast.lost_after, self.now) {
-            assert!(self.now.since(start) < Duration::from_secs(600), "the wait does not end");
-            each_step(&mut self.broadcast.repair, self.now);
+            if self.now.since(start) >= Duration::from_secs(600) {
+                return None;
+            }
+
+            each_step(self);
             if let Some((to, _)) = self.request() {
                 self.respond(to, self.offer());
             }
             self.now = self.now + Duration::from_millis(250);
         }
-        self.now.since(start).as_secs()
+        Some(self.now.since(start).as_secs())
+    }
+
+    /// Lets one of the two fragments of a requested message arrive. The log rejects the message.
+    fn receive_fragment(&mut self, seq: u64, index: u8, from: NodeId) {
+        let id = MessageId { origin: ORIGIN, epoch: self.epoch, seq };
+        let bytes: &[u8] = if index == 0 { &[0; FRAGMENT_BYTES] } else { &[0; 100] };
+        let fragment = Fragment { index, count: 2, bytes };
+        let errand = ForwardTask::Keep { age: 1 };
+        let publish = Publish { id, hops: 1, errand, content: Content::Piece(fragment) };
+
+        self.with(|repair, bcx| {
+            repair.postpone_request_if_in_flight(id, from, &publish, bcx);
+            bcx.log.reassembly.add(id.into(), &fragment, bcx.cx);
+        });
     }
 }
 
@@ -178,14 +198,15 @@ fn short_lost_after_does_not_shorten_the_wait_for_an_offer() {
     let mut search = Search::new(2);
     search.config.broadcast.lost_after = Duration::from_secs(5);
 
-    assert_eq!(search.seconds_of_patience(|_, _| {}), 30);
+    assert_eq!(search.seconds_of_patience(|_| {}), Some(30));
 }
 
 #[test]
 fn arriving_fragments_prolong_the_wait_for_an_offer() {
     let mut search = Search::new(2);
 
-    assert_eq!(search.seconds_of_patience(|repair, now| repair.on_full_fragment(ORIGIN, now)), 120);
+    let receive = |search: &mut Search| search.broadcast.repair.on_full_fragment(ORIGIN, search.now);
+    assert_eq!(search.seconds_of_patience(receive), Some(120));
 }
 
 #[test]
@@ -193,5 +214,29 @@ fn rate_limit_prolongs_the_wait_for_an_offer() {
     let mut search = Search::new(2);
     search.config.broadcast.rate_bytes_max = 100_000;
 
-    assert_eq!(search.seconds_of_patience(|_, _| {}), 120);
+    assert_eq!(search.seconds_of_patience(|_| {}), Some(120));
+}
+
+#[test]
+fn short_last_fragment_alone_does_not_restart_the_wait() {
+    let wait = |index| Search::new(2).seconds_of_patience(|search| search.receive_fragment(2, index, ORIGIN));
+
+    assert_eq!(wait(1), Some(30));
+    assert_eq!(wait(0), None, "a full fragment does");
+}
+
+#[test]
+fn later_message_restarts_the_wait_only_if_it_can_be_delivered() {
+    let wait = |seq, order| {
+        let mut search = Search::new(2);
+        search.config.broadcast.order = order;
+        search.seconds_of_patience(|search| {
+            search.receive_fragment(seq, 0, NodeId(3));
+            search.receive_fragment(seq, 1, ORIGIN);
+        })
+    };
+
+    assert_eq!(wait(3, Order::Origin), Some(120));
+    assert_eq!(wait(3, Order::Arrival), None);
+    assert_eq!(wait(2, Order::Origin), None);
 }

@@ -79,6 +79,22 @@ fn member_behind_a_one_way_link_does_not_block_ordered_delivery() {
 
 // Rule C1.
 #[test]
+fn many_silent_members_do_not_restart_the_poll_forever() {
+    let lost_after = Duration::from_secs(90);
+    let mut lan = lan(14, BroadcastConfig { lost_after, order: Order::Origin, ..BroadcastConfig::relay() });
+
+    // Only node 3 responds to node 2. The others send the long message, which its link drops.
+    lan.small_mtu.extend([2, 3]);
+    lan.send_text(1, &"x".repeat(900));
+    lan.run(1_000);
+    lan.send_text(1, "later");
+
+    lan.run(300_000);
+    assert_eq!(lan.delivered(2), ["lost 1-1", "later"]);
+}
+
+// Rule C1.
+#[test]
 fn member_without_a_direct_link_delays_a_loss_report_only_briefly() {
     let lost_after = Duration::from_millis(LOST_AFTER_MILLIS);
     let mut lan = lan(4, BroadcastConfig { lost_after, order: Order::Origin, ..BroadcastConfig::relay() });

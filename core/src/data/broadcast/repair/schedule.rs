@@ -1,0 +1,111 @@
+//! The state and the timing of the requests for one epoch (rule C7).
+
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
+
+use super::poll::{Patience, Poll};
+use super::selection::Expected;
+use super::{SOURCES_MAX, response_timeout, retry_delay, round_trip_timeout};
+use crate::base::id::{MessageId, NodeId};
+use crate::base::limits::FRAGMENT_BYTES;
+use crate::base::time::Time;
+use crate::data::broadcast::{BroadcastCtx, Timer};
+use crate::wire::Content;
+
+/// How many members that miss their probes are polled in the time that a poll waits for any other member.
+const UNRESPONSIVE_POLLS_PER_WAIT: u32 = 8;
+
+/// The request schedule for the missing messages of an epoch.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct RequestSchedule {
+    pub(super) due: Time,
+    /// Members that have some of the messages, with the most recent last.
+    pub(super) sources: SmallVec<[NodeId; SOURCES_MAX]>,
+    /// The receiver of the current request, and what is still expected from it.
+    pub(super) requested_from: Option<NodeId>,
+    pub(super) expected: Expected,
+    /// The highest sequence number in any request so far.
+    pub(super) highest_requested: u64,
+    /// The member that last reported which messages it has, and the first missing message among them.
+    pub(super) first_available: Option<(NodeId, u64)>,
+    /// Whether `requested_from` has reported that it has the messages. If so, they are probably in its send
+    /// queue.
+    pub(super) is_queued: bool,
+    /// The highest sequence number recently received through the relay, and the time until which more relayed
+    /// messages are expected.
+    pub(super) relayed: u64,
+    pub(super) relayed_until: Time,
+    /// The number of requests since the last progress.
+    pub(super) attempts: u8,
+    pub(super) poll: Option<Poll>,
+    pub(super) patience: Patience,
+}
+
+impl RequestSchedule {
+    /// Whether messages have arrived since the last request. A response to a poll also resets the attempts.
+    pub(super) const fn is_receiving(&self) -> bool {
+        self.attempts == 0 && self.poll.is_none()
+    }
+
+    /// Returns the time from the current request to the next one, for a message that has been missing for `age`.
+    pub(super) fn request_interval(&self, age: Duration, bcx: &BroadcastCtx<'_, '_>) -> Duration {
+        let lost_after = bcx.settings().lost_after;
+        let timeout = response_timeout(bcx);
+
+        // An unlimited backoff would delay the poll, and let each silent member prolong it by minutes. With
+        // per-origin order, that holds back all later messages.
+        let backoff = retry_delay(timeout, self.attempts, lost_after);
+        let Some(poll) = &self.poll else { return backoff.min(lost_after.saturating_sub(age).max(timeout)) };
+
+        // A backoff between the last attempts of silent members would outdate the responses in every poll.
+        let is_last_attempt = |to| !poll.may_have_messages(to, &self.patience, bcx);
+        let must_hurry = poll.renews_responses && self.requested_from.is_some_and(is_last_attempt);
+        let delay = if must_hurry { timeout } else { backoff };
+
+        // A member that misses its probes will probably not respond, so the next request need not wait for it.
+        let expects_response = self.requested_from.is_none_or(|to| bcx.peers.is_responsive(to));
+        let response_wait =
+            round_trip_timeout(bcx) / if expects_response { 1 } else { UNRESPONSIVE_POLLS_PER_WAIT };
+        delay.min(poll.interval_max(lost_after).max(response_wait))
+    }
+
+    /// Records a requested message or fragment, before the log receives it.
+    pub(super) fn on_requested_content(
+        &mut self,
+        id: MessageId,
+        from: NodeId,
+        content: &Content<'_>,
+        bcx: &BroadcastCtx<'_, '_>,
+    ) {
+        if let Content::Piece(fragment) = content {
+            if fragment.bytes.len() == FRAGMENT_BYTES {
+                return self.patience.on_progress(from);
+            }
+
+            // A link that drops long datagrams passes the short last fragment again after each expiry of the
+            // partial message. That fragment therefore counts only if it completes the message.
+            if bcx.log.reassembly.missing(id.into()) != Some(1 << fragment.index) {
+                return;
+            }
+        }
+        self.patience.on_message(from, id.seq, bcx.settings().order, bcx.cx.now);
+    }
+
+    /// Records that a member has some of the messages, and schedules a request for `due` at the latest.
+    pub(super) fn add_source(&mut self, id: NodeId, due: Time, bcx: &mut BroadcastCtx<'_, '_>) {
+        if self.sources.last() != Some(&id) {
+            self.sources.retain(|source| *source != id);
+            if self.sources.len() == SOURCES_MAX {
+                self.sources.remove(0);
+            }
+            self.sources.push(id);
+        }
+
+        if self.requested_from.is_none() {
+            self.due = self.due.min(due);
+            bcx.arm_by(Timer::Request, due);
+        }
+    }
+}
