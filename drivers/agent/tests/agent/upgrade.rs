@@ -163,6 +163,8 @@ struct Release {
 const V0_1_4: Release = Release { commit: "79abdd6", options: &[], fence: 1_798_611_383_323_983_873 };
 const V0_1_5: Release =
     Release { commit: "6a0ba5b", options: &["--persistent-voters"], fence: 1_798_730_883_272_802_305 };
+const V0_1_6: Release =
+    Release { commit: "714179a", options: &["--persistent-voters"], fence: 1_798_820_451_326_099_457 };
 
 /// Starts these voters on their state directories of a release, with a new encryption key.
 fn start_voters<const N: usize>(release: &Release, dir: &Path, names: [&str; N]) -> [Agent; N] {
@@ -196,6 +198,11 @@ fn any_two_voters_of_0_1_4_restore_the_registers_the_fences_and_the_kv_store() {
 #[test]
 fn any_two_voters_of_0_1_5_restore_the_registers_the_fences_and_the_kv_store() {
     assert_any_two_voters_restore(&V0_1_5);
+}
+
+#[test]
+fn any_two_voters_of_0_1_6_restore_the_registers_the_fences_and_the_kv_store() {
+    assert_any_two_voters_restore(&V0_1_6);
 }
 
 fn assert_any_two_voters_restore(release: &Release) {
@@ -238,6 +245,11 @@ fn json_output_has_every_field_of_0_1_5() {
     assert_json_output_has_every_field(&V0_1_5);
 }
 
+#[test]
+fn json_output_has_every_field_of_0_1_6() {
+    assert_json_output_has_every_field(&V0_1_6);
+}
+
 fn assert_json_output_has_every_field(release: &Release) {
     let dir = tempfile::tempdir().expect("a directory");
     let [_a, _b, c] = &start_voters(release, dir.path(), ["a", "b", "c"]);
@@ -271,6 +283,11 @@ fn a_sole_voter_of_0_1_4_keeps_its_data() {
 #[test]
 fn a_sole_voter_of_0_1_5_keeps_its_data() {
     assert_sole_voter_keeps_its_data(&V0_1_5);
+}
+
+#[test]
+fn a_sole_voter_of_0_1_6_keeps_its_data() {
+    assert_sole_voter_keeps_its_data(&V0_1_6);
 }
 
 fn assert_sole_voter_keeps_its_data(release: &Release) {

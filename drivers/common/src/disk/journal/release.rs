@@ -2,13 +2,14 @@
 
 /// The released commits of each earlier version. A release cannot contain its own commit hash, so **each
 /// release must add the row for the previous release**.
-const RELEASES: [(&str, &str); 6] = [
+const RELEASES: [(&str, &str); 7] = [
     ("0.1.0", "7517a0c"),
     ("0.1.1", "1d98d4a or 2e71a09"),
     ("0.1.2", "44b95e9"),
     ("0.1.3", "ba185bb"),
     ("0.1.4", "79abdd6"),
     ("0.1.5", "6a0ba5b"),
+    ("0.1.6", "714179a"),
 ];
 
 /// Returns the commit of an earlier version, or its commits joined by "or".
