@@ -66,6 +66,8 @@ pub(crate) struct Lan {
     pub(crate) path_mtu: usize,
     /// The packet loss in percent.
     pub(crate) loss: usize,
+    /// The nodes that lose 80 % of what they send.
+    pub(crate) lossy_senders: Vec<u64>,
     /// The partition side of each process. Unlisted processes are on side 0.
     pub(crate) side: BTreeMap<u64, u8>,
     /// The source of random packet loss.
@@ -138,6 +140,7 @@ impl Lan {
             dropped_kinds: Vec::new(),
             dropped_from: Vec::new(),
             loss: 0,
+            lossy_senders: Vec::new(),
             side: BTreeMap::new(),
             rng: Rng::new([4; 32], Stream::Membership),
             addressing: Addressing::Advertised,
@@ -371,7 +374,8 @@ impl Lan {
     fn link_drops(&mut self, sender: u64, receiver: u64) -> bool {
         let side = |key| self.side.get(&key).copied().unwrap_or(0);
         let is_blocked = side(sender) != side(receiver) || self.broken.contains(&(sender, receiver));
-        is_blocked || (self.loss > 0 && self.rng.below(100) < self.loss)
+        let loss = if self.lossy_senders.contains(&sender) { 80 } else { self.loss };
+        is_blocked || (loss > 0 && self.rng.below(100) < loss)
     }
 
     /// Returns a process's real address.

@@ -230,7 +230,8 @@ pub struct MembershipConfig {
     /// last flap.
     pub flap_half_life: Duration,
     /// The number of recent returns from Down (the flap count) at which a member stays Down in the local view
-    /// until it is stable. At most 8. With 0, returning members are always shown immediately.
+    /// until it is stable. At most 8. With 0, returning members are always shown immediately, and this member neither
+    /// reports nor hides a [bad link](crate::Node::has_bad_link).
     ///
     /// The member is shown again after a period without suspicions. That period is the maximum suspicion
     /// timeout, doubled for each counted return and capped at ten minutes. Only the view is affected: the

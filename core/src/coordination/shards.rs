@@ -65,8 +65,9 @@ pub(crate) struct Services<'a> {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Shards {
     sets: BTreeMap<String, OpenSet>,
-    /// The version of the view, and whether a leader was known, at the end of the last event.
-    inputs: (u64, bool),
+    /// The version of the view, whether a leader was known, and whether this member's link was bad, at the
+    /// end of the last event.
+    inputs: (u64, bool, bool),
     /// Rises whenever a route or one of this member's tokens may have changed.
     version: u64,
 }
@@ -211,7 +212,8 @@ impl Shards {
         }
 
         let peers = services.membership.peers();
-        let inputs = (peers.version(), services.has_leader);
+        let members = &services.membership.members;
+        let inputs = (peers.version(), services.has_leader, members.has_bad_link(members.id()));
         let has_new_records = services.store.has_changes_under(record::KEY_PREFIX);
         if core::mem::replace(&mut self.inputs, inputs) != inputs || has_new_records {
             for set in self.sets.values_mut() {

@@ -33,13 +33,13 @@ use crate::api::action::Notice;
 use crate::api::boot::{Boot, Phase};
 use crate::api::error::ConfigError;
 use crate::base::deadlines::{Deadlines, soonest};
-use crate::base::id::NodeId;
+use crate::base::id::{MemberState, NodeId};
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
 use crate::membership::swim::Peers;
 use crate::transport::context::Ctx;
 use crate::transport::reconcile::Peer;
-use crate::wire;
+use crate::wire::{self, Capability};
 use bootstrap::Bootstrap;
 use watch::TrackedNode;
 
@@ -274,6 +274,29 @@ impl Quorum {
         let damped: Vec<NodeId> = voters.map(|(id, _)| id).collect();
         let up = tally.up + u32::try_from(damped.len()).expect("roster size is bounded");
         if (Tally { up, ..tally }).has_quorum() { damped } else { Vec::new() }
+    }
+
+    /// Returns whether the roster or an overridden status has changed since the votes were counted.
+    pub(crate) const fn is_outdated(&self) -> bool {
+        self.has_roster() && (self.rosters.has_changed || self.inputs.is_none())
+    }
+
+    /// Returns the voters that report a bad link, if the other voters have no quorum (rule B29).
+    pub(crate) fn needed_despite_bad_link(&self, peers: Peers<'_>) -> Vec<NodeId> {
+        let Some(roster) = &self.rosters.local.roster else { return Vec::new() };
+        let has_flag = |id| peers.supports(id, Capability::BadLink);
+        let is_up = |id| {
+            peers.shown_state(id).is_some_and(MemberState::is_live)
+                && peers.can_vote(id)
+                && !self.nodes.get(&id).is_some_and(TrackedNode::is_declared_down)
+        };
+
+        let others =
+            Tally::of(roster.active_voters().map(|(id, seat)| !seat.removed && !has_flag(id) && is_up(id)));
+        if others.has_quorum() {
+            return Vec::new();
+        }
+        roster.active_voters().map(|(id, _)| id).filter(|id| has_flag(*id)).collect()
     }
 
     pub(crate) fn check(&self) {

@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::membership::swim::BadLink;
 use crate::node::Node;
 use crate::wire::Capability;
 
@@ -53,6 +54,26 @@ impl Node {
     #[doc(alias("black hole", "PMTUD"))]
     pub fn small_mtu_peers(&self) -> impl Iterator<Item = NodeId> {
         self.subsystems.upper.get().broadcast.small_mtu_peers()
+    }
+
+    /// Returns what this member has seen, while it reports that its own link is bad.
+    ///
+    /// A member does so if the others repeatedly suspect it while its own probes get no response. Pauses, overload
+    /// and a single partition do not count. [`has_bad_link`](Self::has_bad_link) shows whether the report is in force.
+    #[doc(alias("gray failure", "flaky"))]
+    #[must_use]
+    pub fn bad_link(&self) -> Option<BadLink> {
+        self.subsystems.membership.members.bad_link()
+    }
+
+    /// Returns whether a member's report of a [bad link](Self::bad_link) is in force. The member may be this one.
+    ///
+    /// The others then show the member as Down. It is unready and hands over its shards, but keeps its vote, lease and
+    /// locks, and still receives broadcasts and writes. Reports are ignored if more than a quarter of the members
+    /// make one, and so is the report of a voter that the quorum needs (rule B29).
+    #[must_use]
+    pub fn has_bad_link(&self, id: NodeId) -> bool {
+        self.subsystems.membership.members.has_bad_link(id)
     }
 
     /// Returns the live members that have the data layer if this node lacks it, and the reverse.

@@ -172,6 +172,8 @@ pub(crate) enum Signal {
     AckRelayed(NodeId),
     /// An operator has forced a roster in which this node is the only voter.
     SoleVoterForced,
+    /// The cluster may have forgotten departed members whose broadcasts this node has missed (rule C19).
+    DeparturesUnseen,
 }
 
 /// A FIFO queue of undelivered signals. The queue is drained after each message and each timer, which bounds

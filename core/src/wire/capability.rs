@@ -52,6 +52,8 @@ pub(crate) enum Capability {
     HasUnstoredBoot,
     /// The member responds to a `Marker` with a `Receipt` (rule C16).
     Receipts = 20,
+    /// The member has found that its own link is bad (rule B29).
+    BadLink,
 }
 
 impl Capability {
@@ -60,6 +62,9 @@ impl Capability {
 
     /// The member takes a new boot number when it rejoins. Release 0.1.3 added this and the registers.
     pub(crate) const NEW_BOOT_AT_REJOIN: Self = Self::Registers;
+
+    /// The latest capability that every node of this release has. An imitation of an earlier release lacks it.
+    pub(crate) const NEWEST: Self = Self::Receipts;
 
     /// Returns the capability's bit in the flags byte, or `None` if it is in the extension.
     pub(super) const fn flag(self) -> Option<u8> {

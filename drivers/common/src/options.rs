@@ -170,7 +170,7 @@ pub fn id(text: &str) -> Result<u64, String> {
 /// Parses an election priority.
 pub fn priority(text: &str) -> Result<u32, String> {
     text.trim().parse().map_err(|_| {
-        "a priority must be a non-negative integer, such as 10; the highest priority wins".to_owned()
+        format!("a priority must be an integer from 0 to {}, such as 10; the highest priority wins", u32::MAX)
     })
 }
 

@@ -45,6 +45,7 @@ struct FakeCluster {
     /// The processes that are not at the address in their record.
     silently_moved: BTreeSet<usize>,
     loss_ppm: u32,
+    bad_link: Option<NodeId>,
     ignores_timers: bool,
 }
 
@@ -129,6 +130,10 @@ impl Nodes for FakeCluster {
         ids.sort_unstable();
         ids.dedup();
         ids
+    }
+
+    fn has_bad_link(&self, _: Index, id: NodeId) -> bool {
+        self.bad_link == Some(id)
     }
 
     fn roots(&self, index: Index) -> Option<[u64; 3]> {
@@ -379,6 +384,11 @@ impl Fixture {
     pub(super) fn shows(&mut self, observer: usize, id: u64, state: MemberState) -> &mut Self {
         self.cluster.views.insert((observer, NodeId(id)), state);
         self
+    }
+
+    pub(super) fn hides_for_bad_link(&mut self, observer: usize, id: u64) -> &mut Self {
+        self.cluster.bad_link = Some(NodeId(id));
+        self.reports(observer, MemberChange::Down, id)
     }
 
     pub(super) fn has_root_hash(&mut self, node: usize, root: u64) -> &mut Self {

@@ -124,6 +124,10 @@ pub trait Nodes {
         let ids = self.node(observer).into_iter().flat_map(Node::members).map(|member| member.id);
         ids.filter(|id| is_live(self.view(observer, *id))).collect()
     }
+    /// Returns whether `observer` hides a member because that member reports a bad link.
+    fn has_bad_link(&self, observer: Index, id: NodeId) -> bool {
+        self.node(observer).is_some_and(|node| node.has_bad_link(id))
+    }
     /// Returns the root hashes of a node's tables.
     fn roots(&self, index: Index) -> Option<[u64; 3]> {
         self.node(index).map(Node::roots)

@@ -126,6 +126,8 @@ pub(crate) struct World {
     limited: BTreeSet<Index>,
     /// The round-trip time that the checks' time limits assume.
     round_trip: Duration,
+    /// The processes that report a bad link. Check CM2 verifies that an injected fault is the cause.
+    bad_links: BTreeSet<Index>,
 }
 
 impl World {
@@ -253,6 +255,15 @@ impl World {
                 notice: Notice::IdentityConflict { stopped: true, .. } | Notice::NameTaken { .. },
             } => {
                 self.end(node, at);
+            }
+            // Setting or clearing the flag changes a record, the views and the shards, as a command would.
+            Happening::Notice { node, notice: Notice::Reincarnated { .. } } => {
+                let is_bad = nodes.node(node).is_some_and(|node| node.bad_link().is_some());
+                let has_changed =
+                    if is_bad { self.bad_links.insert(node) } else { self.bad_links.remove(&node) };
+                if has_changed {
+                    self.changed = at;
+                }
             }
             Happening::Notice { node, notice: Notice::Joined { .. } } => {
                 self.histories[node.get()].contacted = Some(at);
@@ -427,6 +438,18 @@ impl World {
         let low = a.get().min(b.get());
         let high = a.get().max(b.get());
         self.partitioned_until[high].get(low).copied().unwrap_or(Time::ZERO)
+    }
+
+    /// Returns the end of the last fault that dropped a process's datagrams, or `None` if there was none.
+    /// Pauses and limits on its CPU or bandwidth do not count.
+    pub(crate) fn link_faulty_until(&self, node: Index) -> Option<Time> {
+        let partitions = self.indices().map(|other| self.partitioned_until(node, other));
+        let moved = self.moved_at.get(&node).copied();
+        partitions
+            .chain(moved)
+            .chain([self.above_tolerated_loss.until])
+            .max()
+            .filter(|until| *until > Time::ZERO)
     }
 
     /// Returns the indices of all processes so far.

@@ -45,6 +45,9 @@ impl Views {
             MemberChange::Suspected => {
                 format!("suspects {subject}: {}", peer_report.unwrap_or_else(local_cause))
             }
+            MemberChange::Down if cluster.node(observer)?.has_bad_link(member.id) => {
+                format!("hides {subject}, which reports a bad link")
+            }
             MemberChange::Down => {
                 let node = cluster.node(observer)?;
                 let is_second_hand = node.why_down(member.id).is_some_and(|why| why.author != node.id());

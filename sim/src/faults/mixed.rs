@@ -7,6 +7,7 @@
 mod delays;
 mod failovers;
 mod lasting;
+mod links;
 mod outdated_roster;
 mod overload;
 mod persistence;
@@ -178,6 +179,9 @@ impl Builder {
 
     fn add_stress(&mut self, has_faults: bool) {
         self.tighten_limits();
+        if has_faults {
+            self.long_link_fault();
+        }
         if has_faults && self.random.chance(if self.has_leases() { 800_000 } else { 500_000 }) {
             self.long_pause();
         }

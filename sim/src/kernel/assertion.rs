@@ -43,6 +43,8 @@ pub enum Assertion {
         /// The number of broadcasts.
         count: u64,
     },
+    /// All running members show the same live members. One that reports a bad link may have a different view.
+    ViewsAgree,
 }
 
 impl Assertion {
@@ -79,11 +81,18 @@ impl Assertion {
             Self::Leads(node) => cluster.leads(*node),
             Self::Leaders(count) => cluster.leaders().count() == *count,
             Self::AllKnowAll => cluster.all_know_all(),
+            Self::ViewsAgree => views_agree(cluster.running().filter_map(|index| cluster.node(index))),
             Self::Delivered { node, count } => {
                 cluster.node(*node).is_some_and(|node| node.stats().broadcasts_delivered >= *count)
             }
         }
     }
+}
+
+fn views_agree<'a>(nodes: impl Iterator<Item = &'a Node>) -> bool {
+    let view = |node: &'a Node| node.live_members().map(|member| member.id);
+    let mut healthy = nodes.filter(|node| node.phase() == Phase::Running && node.bad_link().is_none());
+    healthy.next().is_none_or(|first| healthy.all(|node| view(node).eq(view(first))))
 }
 
 impl fmt::Display for Assertion {
@@ -96,6 +105,7 @@ impl fmt::Display for Assertion {
             Self::Unlocked(name) => write!(f, "no member holds lock {name}"),
             Self::Leads(node) => write!(f, "{node} is the leader"),
             Self::Leaders(count) => write!(f, "the number of leaders is {count}"),
+            Self::ViewsAgree => f.write_str("all healthy members show the same live members"),
             Self::AllKnowAll => f.write_str("all running members know each other"),
             Self::Delivered { node, count } => write!(f, "{node} has delivered {count} broadcasts"),
         }

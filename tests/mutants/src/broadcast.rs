@@ -13,6 +13,19 @@ const SEEN: &str = "core/src/data/broadcast/log/seen.rs";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
+        name: "a-gap-inherits-the-age-that-a-peer-reports",
+        checks: &["CB3"],
+        patches: &[
+            ("core/src/data/broadcast/repair.rs", "if bcx.settings().order != Order::Origin {", "if false {"),
+            (
+                "core/src/data/broadcast/repair.rs",
+                ".lost_after.max(bcx.log.time_since_join(bcx.cx.now));",
+                ".lost_after;",
+            ),
+        ],
+        by: By::ProceduresSweep,
+    },
+    Mutant {
         name: "a-sleeper-that-is-heard-is-given-up",
         checks: &["C13"],
         patches: &[

@@ -119,6 +119,11 @@ impl Broadcast {
         }
     }
 
+    /// Returns the members in the tables that must not outlast the member table's entries.
+    pub(crate) fn tracked_members(&self) -> impl Iterator<Item = NodeId> {
+        self.queue.members().chain(self.links.members()).chain(self.repair.members())
+    }
+
     pub(crate) fn check(&self, config: &Config) {
         self.log.check();
         self.queue.check();

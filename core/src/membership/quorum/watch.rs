@@ -33,6 +33,13 @@ pub(super) struct TrackedNode {
     pinged: Vec<NodeId>,
 }
 
+impl TrackedNode {
+    /// Returns whether the application has overridden the status of a live node.
+    pub(super) fn is_declared_down(&self) -> bool {
+        self.view_state == Some(MemberState::Alive) && self.status != NodeStatus::Up
+    }
+}
+
 impl Quorum {
     /// Updates the statuses from the view. A node that is not running tracks no other nodes (rule E13).
     pub(super) fn update_statuses(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {

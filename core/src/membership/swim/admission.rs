@@ -107,7 +107,14 @@ impl Members {
         if entry.visibility() == Visibility::Announced
             && let Some(record) = entry.parts()
         {
-            let state = if change == MemberChange::Up { MemberState::Alive } else { entry.state() };
+            // A member with a bad link is reported as Down, although its entry is live.
+            let state = if change == MemberChange::Up {
+                MemberState::Alive
+            } else if change == MemberChange::Down {
+                MemberState::Down
+            } else {
+                entry.state()
+            };
             cx.out.notify_member(change, &record, entry.incarnation(), state);
         }
     }
@@ -154,7 +161,8 @@ impl Members {
     /// Shows a hidden or flap-damped member, after the application has admitted it or a timeout has expired.
     pub(crate) fn accept(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
         self.deadlines.cancel(Timer::Admit(id));
-        let hidden = |entry: &Entry<'_>| entry.visibility() == Visibility::Hidden || entry.is_on_probation();
+        let is_damped = |entry: &Entry<'_>| entry.is_on_probation() && !self.has_bad_link(id);
+        let hidden = |entry: &Entry<'_>| entry.visibility() == Visibility::Hidden || is_damped(entry);
         if let Some(state) = self.table.get(id).filter(hidden).map(Entry::state) {
             self.end_probation(id, Visibility::Admitted);
             // A node that is waiting for its id announces members only after it has claimed the id.

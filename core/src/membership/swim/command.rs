@@ -219,6 +219,7 @@ impl Membership {
         }
 
         self.members.sync.start(cx);
+        self.members.unseen.started_at = cx.now;
         cx.signals.push(Signal::Started);
 
         // Jitter keeps members that start together from probing in lockstep.

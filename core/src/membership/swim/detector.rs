@@ -2,11 +2,14 @@
 //!
 //! Files: [`probe`] (periodic probes), [`relay`] (indirect probes for other members), [`ping`] (on-demand
 //! pings), [`suspicion`] (from suspicion to verdict), [`damping`] (flap damping), [`backoff`] (slowing down
-//! while acks are late) and [`health`] (local health).
+//! while acks are late), [`health`] (local health), [`link_monitor`] (whether the local link is bad) and
+//! [`link_flags`] (hiding members with bad links).
 
 mod backoff;
 pub(super) mod damping;
 mod health;
+pub(super) mod link_flags;
+pub(super) mod link_monitor;
 mod ping;
 mod probe;
 mod relay;

@@ -1,6 +1,7 @@
 //! Membership unit tests, by topic. Each guarantee is tested with its worst-case order of events.
 
 mod addresses;
+mod bad_links;
 mod churn;
 mod cluster;
 mod forged;

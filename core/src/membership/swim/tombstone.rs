@@ -78,6 +78,7 @@ impl Members {
             self.table.set_removed(id);
         }
         self.enqueue_received(id, Update::Verdict, source, cx);
+        self.count_departure(id, cx);
         self.on_tombstone(id, cx);
     }
 
@@ -140,7 +141,13 @@ impl Members {
         // A tombstone has its own lifetime, but its member may return before that ends.
         let updated_at = if entry.is_live() { entry.last_heard() } else { cx.now };
         let end = updated_at + cx.config.membership.forget_after;
-        if end <= cx.now { self.forget(id, cx) } else { self.table.expire_at(id, end) }
+        if end > cx.now {
+            return self.table.expire_at(id, end);
+        }
+
+        self.sync.forget(id);
+        cx.signals.push(Signal::MemberGone(id));
+        self.forget(id, cx);
     }
 
     /// Returns whether `members_max` members are live.
@@ -165,6 +172,11 @@ impl Members {
     fn spreading_limit(&self, config: &Config) -> usize {
         let floor = config.membership.members_max.min(SPREADING_MIN);
         self.with_room_for_roster(config.membership.tombstones_max.max(floor) as usize)
+    }
+
+    /// Returns how many tombstones both limits allow in the root hash.
+    pub(super) fn shared_tombstones_max(&self, config: &Config) -> usize {
+        self.spreading_limit(config).min(self.tombstone_limit(config))
     }
 
     /// Raises a limit so that the roster's tombstones, which are never displaced, take at most half of it.
@@ -219,6 +231,10 @@ impl Members {
     /// Purges all state of a member.
     fn forget(&mut self, id: NodeId, cx: &mut Ctx<'_>) {
         self.history.has_forgotten = true;
+        if let Some(entry) = self.table.get(id).filter(|entry| entry.state() == MemberState::Down) {
+            self.unseen.on_failure_forgotten(entry.incarnation().epoch);
+        }
+
         cx.signals.push(Signal::MemberExpired(id));
         self.table.remove(id);
         self.obituaries.remove(&id);
@@ -234,7 +250,7 @@ impl Members {
     /// but a large number of tombstones suggests that its peers have stopped spreading older ones.
     pub(super) fn may_lack_tombstone(&self, epoch: u64, config: &Config) -> bool {
         let is_crowded = || {
-            let limit = self.spreading_limit(config).min(self.tombstone_limit(config));
+            let limit = self.shared_tombstones_max(config);
             self.history.horizon.is_some() || self.table.spreading_tombstones() > limit / CROWDED_DIVISOR
         };
         epoch <= self.history.epoch_max

@@ -1,11 +1,12 @@
 //! Applies received records and verdicts to the member table, as decided by [`rules`] (rule B1).
 
 use core::net::SocketAddr;
+use core::time::Duration;
 
 use super::id_claim::identity::UpdateWithBoot;
 use super::rules::{self, Claim, DownEvidence, Outcome, Visibility};
 use super::table::{Entry, RenewResult, Update};
-use super::{IncomingDatagram, Members, Membership, Reply, Source, Timer};
+use super::{IncomingDatagram, Members, Membership, Reply, Source, Suspicion, Timer};
 use crate::api::action::Notice;
 use crate::api::config::{Config, Hearsay, SHARED_FIELDS};
 use crate::api::error::Misbehavior;
@@ -13,7 +14,7 @@ use crate::api::member::{Member, MemberChange};
 use crate::base::id::{Incarnation, MemberState, NodeId};
 use crate::transport::context::{Ctx, Signal};
 use crate::transport::reconcile::{Fingerprints as _, MEMBERS};
-use crate::wire::{Alive, Delta, Messages, Record, RecordBuffer, Trust, Verdict};
+use crate::wire::{Alive, Capability, Delta, Messages, Record, RecordBuffer, Trust, Verdict};
 
 impl Members {
     /// Prefetches the table entries for the records in `messages`.
@@ -68,6 +69,7 @@ impl Members {
     pub(super) fn add_member(&mut self, record: Record<'_>, cx: &mut Ctx<'_>) {
         let claim = Claim::new(record.incarnation(), MemberState::Alive);
         self.table.insert(record.id(), claim, cx.now.as_nanos());
+        self.unseen.on_new_member(record.incarnation().epoch, cx);
         self.apply_record(record, MemberState::Alive, cx);
         self.trim_tombstones(cx);
     }
@@ -86,6 +88,15 @@ impl Members {
             _ => None,
         };
         let mismatch = stored.map(Record::shared) != Some(record.shared());
+
+        let has_flag = |record: Record<'_>| record.profile().supports(Capability::BadLink);
+        if has_flag(record) && self.uses_link_flags(cx.config) {
+            if stored.is_some_and(|stored| !has_flag(stored)) {
+                self.link_flags.on_set(id);
+            } else {
+                self.link_flags.on_found(id);
+            }
+        }
 
         let (min_version, max_version) = cx.config.membership.protocol;
         let theirs = record.protocol();
@@ -185,6 +196,9 @@ impl Members {
         self.store_verdict(id, claim, timestamp, cx);
         self.announce(id, before, cx);
         if !claim.state.is_live() {
+            if claim.state != before {
+                self.count_departure(id, cx);
+            }
             self.on_tombstone(id, cx);
         }
     }
@@ -192,9 +206,19 @@ impl Members {
     /// Sets a member's state and incarnation, and ends an obsolete suspicion, without notifying the
     /// application.
     fn store_verdict(&mut self, id: NodeId, claim: Claim, timestamp: u64, cx: &mut Ctx<'_>) {
-        let Some(before) = self.table.get(id).map(Entry::claim) else { return };
+        let Some(entry) = self.table.get(id) else { return };
+        let before = entry.claim();
         if before.incarnation.epoch != claim.incarnation.epoch {
             cx.signals.push(Signal::MemberEpoch(id));
+        } else if before.state == MemberState::Down && claim.state.is_live() {
+            self.unseen.on_contact_restored(Duration::from_nanos(entry.age(cx.now)), cx);
+        }
+
+        let is_own = |suspicion: &Suspicion| suspicion.authors.first() == Some(&self.local.id);
+        if claim.incarnation.refutations() > before.incarnation.refutations()
+            && !self.suspicions.get(&id).is_some_and(is_own)
+        {
+            self.link_monitor.on_other_refutation();
         }
 
         self.table.set_verdict(id, claim, timestamp);

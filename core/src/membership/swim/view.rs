@@ -4,9 +4,10 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use super::detector::link_monitor::incident_memory;
 use super::lifecycle::join_targets::TemporaryPortDatagram;
 use super::table::Entry;
-use super::{Members, Membership, Obituary, Timer};
+use super::{BadLink, Members, Membership, Obituary, Timer};
 use crate::api::boot::Phase;
 use crate::api::config::Config;
 use crate::api::member::Member;
@@ -91,12 +92,34 @@ impl Members {
     }
 
     /// Returns when a member's flap damping ends, unless the member is suspected again before then.
-    pub(crate) fn probation(&self, id: NodeId) -> Option<Time> {
+    pub(crate) fn probation(&self, id: NodeId, config: &Config, now: Time) -> Option<Time> {
+        // Only the member knows the time of its last incident, so this is the latest possible end.
+        let is_hidden_by_flag =
+            self.has_bad_link(id) && self.table.get(id).is_some_and(Entry::is_on_probation);
+        if is_hidden_by_flag { Some(now + incident_memory(config)) } else { self.local_probation(id) }
+    }
+
+    /// Returns the end of a probation that this node has decided by itself.
+    pub(crate) fn local_probation(&self, id: NodeId) -> Option<Time> {
         self.deadlines.at(Timer::Probation(id))
     }
 
+    pub(crate) fn bad_link(&self) -> Option<BadLink> {
+        self.link_monitor.report()
+    }
+
+    /// Asserts that the member table has an entry for each of the `ids` in another table.
+    #[track_caller]
+    pub(crate) fn assert_known(&self, ids: &mut dyn Iterator<Item = NodeId>) {
+        for id in ids {
+            assert!(self.table.get(id).is_some(), "a table still names {id}, which is forgotten");
+        }
+    }
+
     pub(crate) fn has_no_suspects(&self) -> bool {
-        self.suspicions.is_empty() && !self.deadlines.keys().any(|timer| matches!(timer, Timer::Probation(_)))
+        self.suspicions.is_empty()
+            && !self.has_link_flags()
+            && !self.deadlines.keys().any(|timer| matches!(timer, Timer::Probation(_)))
     }
 
     pub(crate) fn why_down(&self, id: NodeId) -> Option<&Obituary> {
@@ -181,7 +204,8 @@ impl Membership {
         if self.members.phase == Phase::Running {
             let has_timer =
                 |entry: Entry<'_>| self.members.deadlines.at(Timer::Probation(entry.id())).is_some();
-            let on_probation = |entry: &Entry<'_>| entry.is_on_probation();
+            let on_probation =
+                |entry: &Entry<'_>| entry.is_on_probation() && !self.members.has_bad_link(entry.id());
             assert!(
                 self.members.table.live_entries().filter(on_probation).all(has_timer),
                 "every probation ends"
@@ -200,10 +224,11 @@ impl Membership {
             assert_eq!(self.next_wake(), None, "a stopped node has no timers");
         }
 
-        assert!(
-            self.members.flap_counts.ids().all(|id| self.members.table.get(id).is_some()),
-            "flap counts exist only for table entries"
-        );
+        self.members.assert_known(&mut self.members.flap_counts.ids());
+        self.members.assert_known(&mut self.members.obituaries.keys().copied());
+        self.members.assert_known(&mut self.members.roster.hidden.keys().copied());
+        self.members.assert_known(&mut self.members.sync.differing());
+
         self.detector.health.check(now);
         let settings = &config.membership;
         assert!(self.members.table.members() <= settings.members_max as usize, "members are bounded");

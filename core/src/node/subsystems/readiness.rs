@@ -60,6 +60,8 @@ pub enum Readiness {
     /// The member is a voter, but the leader has not used its votes for two leases. Stopping another voter now
     /// could leave the leader without a majority.
     VotesIgnored,
+    /// The member reports a [bad link](crate::Node::bad_link), so the others show it as Down.
+    BadLink,
 }
 
 impl Readiness {
@@ -86,6 +88,7 @@ impl fmt::Display for Readiness {
                 "none of the expected members or named voters has been reached: check the seeds and the voters' \
                  names, and see the log",
             ),
+            Self::BadLink => f.write_str("the other members hide this member, because its link is bad"),
             Self::LacksKeys => f.write_str("initial KV sync in progress"),
             Self::Unstored(slot) => {
                 write!(f, "{} cannot be written to the state directory: see the log", slot.file_name())
@@ -148,6 +151,9 @@ impl Subsystems {
         if self.membership.health() >= config.membership.health_max && count_peers(false) > count_peers(true)
         {
             return Readiness::Unanswered;
+        }
+        if members.has_bad_link(members.id()) {
+            return Readiness::BadLink;
         }
 
         if self.upper.get().quorum.lacks_named_voters(self.membership.peers()) {

@@ -13,11 +13,14 @@ impl Subsystems {
     /// Updates the quorum state from the view, and applies the roster to the view.
     pub(super) fn update_quorum(&mut self, cx: &mut Ctx<'_>) {
         self.apply_roster(cx);
+        if self.membership.members.has_link_flags() {
+            self.review_link_flags(cx);
+        }
         self.upper.get_mut().quorum.recompute_if_changed(self.membership.peers(), cx);
 
         // Flap damping must not cost this node its quorum (rule B14).
         let members = &mut self.membership.members;
-        let needed = self.upper.get().quorum.needed_voters(|id| members.probation(id).is_some());
+        let needed = self.upper.get().quorum.needed_voters(|id| members.local_probation(id).is_some());
         if !needed.is_empty() {
             for id in needed {
                 members.accept(id, cx);
@@ -29,6 +32,22 @@ impl Subsystems {
         self.drain_signals(cx);
 
         self.layers.data.publish_if_verified(self.upper.get_mut(), cx);
+    }
+
+    /// Applies the flags of bad links to the view. This precedes the count of the votes, so that a flag never
+    /// costs the quorum, even for a moment (rule B29).
+    #[cold]
+    pub(super) fn review_link_flags(&mut self, cx: &mut Ctx<'_>) {
+        if !self.membership.members.are_link_flags_outdated(cx.now) && !self.upper.get().quorum.is_outdated()
+        {
+            return;
+        }
+
+        // The mutable access ends the idle state of the upper layers, which must follow the view.
+        let quorum = &self.upper.get_mut().quorum;
+        let needed = quorum.needed_despite_bad_link(self.membership.peers());
+        self.membership.members.review_link_flags(&|id| needed.contains(&id), cx);
+        self.drain_signals(cx);
     }
 
     /// Stores and advertises whether the cluster has had registers. A node with any layers does so, before it

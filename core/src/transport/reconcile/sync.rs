@@ -29,6 +29,38 @@ const UNPROMPTED_EXCHANGES: u8 = 2;
 /// The longest pause between exchanges that a member does not answer, in probe intervals.
 const RETRY_PERIODS_MAX: u32 = 4;
 
+/// The longest pause between fruitless exchanges about a changing table, in probe intervals.
+const FRUITLESS_PERIODS_MAX: u32 = 6;
+
+/// The backoff of exchanges that repair nothing.
+///
+/// A write reaches distant members at different times, so the roots of a busy table differ although nothing
+/// is missing. A table that has stopped changing has no such explanation, and is compared without a pause.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Fruitless {
+    /// The local root hash at the last exchange, and the time of that exchange.
+    root: u64,
+    at: Time,
+    pause: Duration,
+}
+
+impl Fruitless {
+    const NONE: Self = Self { root: 0, at: Time::ZERO, pause: Duration::ZERO };
+
+    fn defers(self, root: u64, now: Time) -> bool {
+        root != self.root && now < self.at + self.pause
+    }
+
+    /// Counts an exchange as fruitless, until it finds a difference.
+    fn on_exchange(&mut self, root: u64, cx: &Ctx<'_>) {
+        let interval = cx.config.membership.probe_interval;
+        let pause_max = interval * FRUITLESS_PERIODS_MAX;
+        let continues = root != self.root && cx.now < self.at + self.pause + pause_max;
+        let pause = if continues { (self.pause * 2).clamp(interval, pause_max) } else { Duration::ZERO };
+        *self = Self { root, at: cx.now, pause };
+    }
+}
+
 /// A member whose root hash differs from the local one.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Difference {
@@ -68,6 +100,7 @@ pub(crate) struct Sync {
     converged: bool,
     /// Whether a difference was found since this node last started an exchange.
     found_difference: bool,
+    fruitless: Fruitless,
     /// The time of the next exchange, while exchanges keep finding differences.
     due: Option<Time>,
     /// Until this time every difference starts an exchange, because a member has returned.
@@ -87,6 +120,7 @@ impl Sync {
             startup_until: Time::ZERO,
             converged: false,
             found_difference: false,
+            fruitless: Fruitless::NONE,
             due: None,
             eager_until: Time::ZERO,
             unprompted: None,
@@ -184,8 +218,14 @@ impl Sync {
             return;
         }
 
+        if cx.now < self.startup_until.max(self.eager_until) {
+            return self.compare_with(tree, peer, cx);
+        }
+
         // At the first mismatch no time has passed, so skip computing the spread time.
-        if cx.now < self.startup_until.max(self.eager_until) || !waited.is_zero() && waited > spread_time() {
+        let is_lasting = !waited.is_zero() && waited > spread_time();
+        if is_lasting && cx.now >= self.not_before && !self.fruitless.defers(tree.root(), cx.now) {
+            self.fruitless.on_exchange(tree.root(), cx);
             self.compare_with(tree, peer, cx);
         }
     }
@@ -198,6 +238,11 @@ impl Sync {
         } else {
             self.differing.get(&sender).copied().unwrap_or(new)
         }
+    }
+
+    /// Returns the members whose root hashes differ.
+    pub(crate) fn differing(&self) -> impl Iterator<Item = NodeId> {
+        self.differing.keys().copied()
     }
 
     /// Stops tracking a member that is gone. Its mismatch time would be meaningless on its return.
@@ -260,6 +305,7 @@ impl Sync {
     /// `reconcile_interval`.
     pub(crate) fn on_difference_found(&mut self, cx: &Ctx<'_>) {
         self.found_difference = true;
+        self.fruitless = Fruitless::NONE;
         if self.due.is_none() {
             self.due = Some(self.not_before.max(cx.now + cx.config.membership.reconcile_interval));
         }
@@ -285,5 +331,39 @@ impl Sync {
         self.not_before = cx.now;
         self.compare_with(tree, with, cx);
         self.due = Some(self.not_before);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lan::{addr, with_ctx};
+    use crate::transport::reconcile::{Comparison, KV};
+
+    /// Returns the exchanges in a minute, if another member sends a differing root each second.
+    fn exchanges(mut each_second: impl FnMut(&mut Comparison, u64, &Ctx<'_>)) -> u64 {
+        let mut table = Comparison::new(KV);
+        let run = |second| {
+            let peer = Peer { id: NodeId(second), addr: addr(2) };
+            let ((), stats) = with_ctx(Time::from_secs(second), |cx| {
+                each_second(&mut table, second, cx);
+                table.on_root_hash(peer.id, u64::MAX, || Some(peer), || Duration::ZERO, cx);
+            });
+            stats.reconciliations
+        };
+        (10..70).map(run).sum()
+    }
+
+    #[test]
+    fn only_fruitless_exchanges_about_a_changing_table_back_off() {
+        let unchanged = exchanges(|_, _, _| {});
+        let changing = exchanges(|table, second, _| table.set(NodeId(1), Some(second)));
+        let repairing = exchanges(|table, second, cx| {
+            table.set(NodeId(1), Some(second));
+            table.sync.on_difference_found(cx);
+        });
+
+        assert_eq!([unchanged, repairing], [59, 59]);
+        assert!((10..15).contains(&changing), "{changing}");
     }
 }

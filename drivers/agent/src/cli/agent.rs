@@ -95,7 +95,7 @@ pub(crate) struct AgentArgs {
     /// voters lose their disks, you must force the roster. This option sets `election.confirm_roster`.
     #[arg(long)]
     pub(crate) confirm_roster: bool,
-    /// This member's election priority. The highest priority wins.
+    /// This member's election priority, from 0 to 4294967295. The highest priority wins.
     #[arg(long, value_name = "N", value_parser = priority, allow_negative_numbers = true)]
     pub(crate) priority: Option<u32>,
     /// This member's failure zone: a label for members that can fail together, such as a rack or a data

@@ -57,6 +57,7 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::TimedOut { missing, .. } => format!("timed-out  {}\n", log::timed_out(missing)),
         Reply::Listening {} | Reply::Ended {} => String::new(),
         Reply::Delivered(message) => format!("delivered  {}\n", message.line(&message.payload.escaped())),
+        Reply::PossiblyLost {} => "lost       possibly broadcasts of members that are forgotten\n".to_owned(),
         Reply::Lost(lost) => format!("lost       {}\n", lost.line()),
         Reply::Missed { notices } => {
             format!(

@@ -378,15 +378,15 @@ impl RequestHandler {
     /// includes the time until it is reported as up.
     pub(crate) fn member_entries(&self) -> Vec<MemberEntryView> {
         let now = self.bruit.clock().now();
-        let on_probation: BTreeMap<String, u64> = self.bruit.read(|node| {
+        let on_probation: BTreeMap<String, (u64, bool)> = self.bruit.read(|node| {
             let left = |id| Some((id, probation::left_ms(node, id, now)?));
             let left = node.damped_members().filter_map(|member| left(member.id));
-            left.map(|(id, left)| (id.to_string(), left)).collect()
+            left.map(|(id, left)| (id.to_string(), (left, node.has_bad_link(id)))).collect()
         });
 
         let listed = |member: MemberView| {
-            let probation_ms = on_probation.get(&member.id).copied();
-            MemberEntryView { member, probation_ms }
+            let (probation_ms, bad_link) = on_probation.get(&member.id).copied().unzip();
+            MemberEntryView { member, probation_ms, bad_link: bad_link == Some(true) }
         };
         self.members().into_iter().map(listed).collect()
     }
@@ -493,12 +493,12 @@ impl RequestHandler {
         let now = self.bruit.clock().now();
         let health_warnings = if id == self.bruit.id() { self.health_warnings() } else { Vec::new() };
 
-        self.bruit.read(|node| match node.why_down(id) {
+        self.bruit.read(|node| match node.why_down(id).filter(|_| !node.has_bad_link(id)) {
             Some(obituary) => Ok(Reply::Why(DownReasonView::of(node, id, obituary, now))),
             None => {
                 let label = node_label(node, id);
-                if let Some(left) = probation::left_ms(node, id, now) {
-                    return Err(format!("{label} is on probation: {}", probation::describe(left)).into());
+                if let Some(note) = probation::note(node, id, now) {
+                    return Err(note.into());
                 }
 
                 let clock_skew =

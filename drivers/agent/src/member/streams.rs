@@ -67,7 +67,7 @@ impl RequestHandler {
             DriverNotice::Node(Notice::Delivered { topic: message_topic, .. }) => {
                 topic.as_ref().is_none_or(|topic| topic == message_topic)
             }
-            DriverNotice::Node(Notice::Lost { .. }) => true,
+            DriverNotice::Node(Notice::Lost { .. } | Notice::PossiblyLost) => true,
             DriverNotice::Node(_) | DriverNotice::Trouble(_) | DriverNotice::Lagged { .. } => false,
         };
 
@@ -114,6 +114,7 @@ impl RequestHandler {
             DriverNotice::Node(Notice::Lost { origin, epoch, first, last }) => {
                 Some(Reply::Lost(LostView::of(*origin, name(*origin), *epoch, *first, *last)))
             }
+            DriverNotice::Node(Notice::PossiblyLost) => Some(Reply::PossiblyLost {}),
             DriverNotice::Lagged { missed } => Some(Reply::Missed { notices: *missed }),
             DriverNotice::Node(_) | DriverNotice::Trouble(_) => None,
         }

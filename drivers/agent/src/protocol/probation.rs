@@ -1,5 +1,5 @@
-//! Flap damping, or probation: a member that has failed and recovered too often is still reported as down for
-//! a while after it recovers (rule B14).
+//! Flap damping, or probation: a member that has failed and recovered too often, or whose link is bad, is
+//! reported as down for a while after it recovers (rules B14 and B29).
 
 use bruit_udp::core::{Member, Node, NodeId, Time};
 use serde::{Deserialize, Serialize};
@@ -23,12 +23,19 @@ pub(crate) struct MemberEntryView {
     /// Milliseconds until the member is reported as up again, if it is on probation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) probation_ms: Option<u64>,
+    /// Whether the member is on probation because it reports a bad link.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub(crate) bad_link: bool,
 }
 
 impl MemberEntryView {
     /// Returns the text for a table's state column.
     pub(crate) fn state(&self) -> String {
-        if self.probation_ms.is_some() { ON_PROBATION.to_owned() } else { self.member.state.clone() }
+        match self.probation_ms {
+            Some(_) if self.bad_link => "down (bad link)".to_owned(),
+            Some(_) => ON_PROBATION.to_owned(),
+            None => self.member.state.clone(),
+        }
     }
 }
 
@@ -48,14 +55,24 @@ pub(crate) fn describe(left_ms: u64) -> String {
     format!("it is alive, and will be shown as up in {}", format_ms(left_ms))
 }
 
+/// Explains why a live member is reported as down. Returns `None` if it is not on probation.
+pub(crate) fn note(node: &Node, id: NodeId, now: Time) -> Option<String> {
+    let left = left_ms(node, id, now)?;
+    let reason = if node.has_bad_link(id) {
+        format!(
+            "it is alive, but reports a bad link, and will be shown as up about {} after the repair",
+            format_ms(left)
+        )
+    } else {
+        describe(left)
+    };
+    Some(format!("{} is on probation: {reason}", node_label(node, id)))
+}
+
 /// Returns a note about each live member that is reported as down because it has been flapping, sorted by
 /// name.
 pub(crate) fn notes(node: &Node, now: Time) -> Vec<String> {
-    let notes = node.damped_members().filter_map(|member| {
-        let left = left_ms(node, member.id, now)?;
-        Some(format!("{} is on probation: {}", node_label(node, member.id), describe(left)))
-    });
-    let mut notes: Vec<_> = notes.collect();
+    let mut notes: Vec<_> = node.damped_members().filter_map(|member| note(node, member.id, now)).collect();
     notes.sort();
     notes
 }

@@ -216,7 +216,7 @@ mod tests {
             route: None,
             key: None,
         };
-        MemberEntryView { member, probation_ms: None }
+        MemberEntryView { member, probation_ms: None, bad_link: false }
     }
 
     fn state(members: Vec<MemberEntryView>) -> State {

@@ -321,9 +321,13 @@ fn replay(dir: &Path, args: &[&str]) -> (Option<i32>, Vec<String>, String) {
 
 #[test]
 fn old_journal_is_listed_with_the_commit_that_can_replay_it() {
-    for (version, commit) in
-        [("0.1.2", "44b95e9"), ("0.1.3", "ba185bb"), ("0.1.4", "79abdd6"), ("0.1.5", "6a0ba5b"), ("0.1.6", "714179a")]
-    {
+    for (version, commit) in [
+        ("0.1.2", "44b95e9"),
+        ("0.1.3", "ba185bb"),
+        ("0.1.4", "79abdd6"),
+        ("0.1.5", "6a0ba5b"),
+        ("0.1.6", "714179a"),
+    ] {
         let journal = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/{commit}/journal"));
         let (code, lines, error) = replay(&journal, &["--events"]);
         assert_eq!(code, Some(0), "{error}");

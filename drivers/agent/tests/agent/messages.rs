@@ -349,8 +349,8 @@ fn invalid_numbers_and_long_names_get_readable_errors() {
     for (args, reason) in [
         (&["--id", "0"][..], "an id must be a positive integer, such as 42 or n42"),
         (&["--id", "x"], "an id must be a positive integer, such as 42 or n42"),
-        (&["--priority", "high"], "a priority must be a non-negative integer"),
-        (&["--priority", "-1"], "a priority must be a non-negative integer"),
+        (&["--priority", "high"], "a priority must be an integer from 0 to 4294967295"),
+        (&["--priority", "-1"], "a priority must be an integer from 0 to 4294967295"),
         (&["--name", &"x".repeat(65)], "--name has 65 bytes, but must have 0 to 64"),
     ] {
         let output = bruit().args(agent).args(args).output().expect("the process runs");

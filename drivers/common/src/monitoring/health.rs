@@ -81,6 +81,7 @@ pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Ve
         replication(node, now),
         congestion(node, now),
         lag(node, now),
+        bad_link(node, now),
         small_mtu(node),
         mixed_layers(node),
         reduced_voters(node),
@@ -130,6 +131,19 @@ fn lag(node: &Node, now: Time) -> Option<HealthWarning> {
          outdated; check its link and CPU, or send less"
     );
     Some(HealthWarning::new(WarningId::Lag, text))
+}
+
+/// Returns a warning while this member reports that its own link is bad.
+fn bad_link(node: &Node, now: Time) -> Option<HealthWarning> {
+    let report = node.bad_link()?;
+    let text = format!(
+        "bad link: this member was suspected {} times in {} while its own probes got no response; check this host's \
+         network for packet loss. The report ends in {} unless that happens again",
+        report.incidents,
+        span(now.since(report.since)),
+        span(report.until.since(now))
+    );
+    Some(HealthWarning::new(WarningId::BadLink, text))
 }
 
 /// Returns a warning if the paths to some peers drop long datagrams.

@@ -5,6 +5,9 @@
 //! from which it could be requested. At the end of a run, every message that a node knows of is delivered,
 //! `Lost`, or still being requested.
 
+use core::ops::Range;
+use std::collections::BTreeMap;
+
 use bruit_core::{
     MessageId, NodeId, Notice, Time,
     broadcast::{Mark, Order},
@@ -21,8 +24,17 @@ const EPOCHS_OPEN: usize = 2;
 
 /// Checks that gaps are reported, and a message reported as lost is never delivered (CB3). The check inspects
 /// each delivery, each loss report, and each node's final high-water marks.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Gaps;
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Gaps {
+    contacts: BTreeMap<Index, Contact>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Contact {
+    last_datagram: Time,
+    /// The latest period of at least `lost_after` in which the process received nothing.
+    silence: Range<Time>,
+}
 
 impl Gaps {
     fn check_delivery(node: Index, id: MessageId, cx: &CheckContext<'_>) -> Result<(), Violation> {
@@ -90,6 +102,27 @@ impl Gaps {
             }
             None => Ok(()),
         }
+    }
+
+    /// Checks that a node which has just returned from a silence gives the holders of a message time to
+    /// return too.
+    fn check_search_time(&self, node: Index, id: MessageId, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let Some(Contact { silence, .. }) = self.contacts.get(&node) else { return Ok(()) };
+        let is_premature = cx.at < silence.end + cx.config.broadcast.lost_after / 2
+            && cx.world.in_cluster_since(node).is_some_and(|since| since < silence.start)
+            && cx.messages.get(id).is_some_and(|sent| silence.contains(&sent.at));
+        let has_message =
+            |other: &Index| cx.world.undisturbed(node, *other).is_some() && cx.nodes.caches(*other, id);
+
+        if is_premature
+            && let Some(holder) = cx.world.indices().find(has_message)
+            && !cx.is_excused(cx.duplicate(id.origin).or_else(|| Self::superseded_epoch(node, id, cx)))
+        {
+            let searched = cx.at.since(silence.end);
+            return cx
+                .fail(node, format!("reported {id} as lost after only {searched:.1?}, but {holder} has it"));
+        }
+        Ok(())
     }
 
     /// Returns whether `other` could have served a message to `node` before `node` reported it as lost. The
@@ -183,7 +216,16 @@ impl Check<CheckContext<'_>> for Gaps {
                 Self::check_delivery(node, *id, cx)
             }
             Happening::Notice { node, notice: Notice::Lost { origin, epoch, first, last } } => {
+                self.check_search_time(node, MessageId { origin: *origin, epoch: *epoch, seq: *last }, cx)?;
                 Self::check_loss_report(node, (*origin, *epoch, *first, *last), cx)
+            }
+            Happening::Delivered { to, .. } => {
+                let contact = self.contacts.entry(to).or_default();
+                if cx.at.since(contact.last_datagram) >= cx.config.broadcast.lost_after {
+                    contact.silence = contact.last_datagram..cx.at;
+                }
+                contact.last_datagram = cx.at;
+                Ok(())
             }
             _ => Ok(()),
         }

@@ -2,12 +2,19 @@
 //! for some time. After a partition heals, this includes all members on the observer's own side (rule B1).
 //! With `Hearsay::Believe`, one wrong verdict spreads to all members, so the whole cluster must have been
 //! undisturbed.
+//!
+//! A member is hidden for a bad link only if its link has had a fault, and not for long after the repair
+//! (rule B29).
 
 use bruit_core::{MemberChange, Time};
 
 use super::suspicions::Suspicions;
+use crate::base::Index;
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
+
+/// For how many probe intervals the flag of a bad link outlasts the last incident (rule B29).
+const FLAG_PERIODS: u32 = 140;
 
 /// Checks that no healthy member is marked down (CM2). The check compares each Down notice with the faults of
 /// the observer, the subject, and the link between them.
@@ -16,6 +23,26 @@ use crate::kernel::{Check, Happening, Violation};
 /// began after a fault is left to the refutation check (CM6).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Accuracy(Suspicions);
+
+impl Accuracy {
+    /// Checks that an injected fault explains why `observer` hides `subject` for a bad link.
+    fn check_bad_link(observer: Index, subject: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let id = cx.world.id(subject);
+        let flag_time = cx.config.membership.probe_interval * FLAG_PERIODS + cx.bounds.doubt;
+        let is_explained = cx.world.link_faulty_until(subject).is_some_and(|repaired| {
+            let reachable_since = cx.in_reach(observer, subject).filter(|_| repaired < cx.at);
+            reachable_since.is_none_or(|since| cx.at < since.max(repaired + flag_time) + cx.bounds.agreement)
+        });
+
+        if cx.finds(!is_explained, cx.duplicate(id)) {
+            return cx.fail(
+                observer,
+                format!("{id} is hidden for a bad link, but its link has had no recent fault"),
+            );
+        }
+        Ok(())
+    }
+}
 
 impl Check<CheckContext<'_>> for Accuracy {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
@@ -27,6 +54,10 @@ impl Check<CheckContext<'_>> for Accuracy {
 
         let id = member.id;
         let Some(subject) = cx.world.sole_process(id) else { return Ok(()) };
+        if cx.nodes.has_bad_link(observer, id) {
+            return Self::check_bad_link(observer, subject, cx);
+        }
+
         let Some(reachable_since) = cx.in_reach(observer, subject) else { return Ok(()) };
         let is_explained_by_fault = |ended: Time| {
             let is_suspected_later = suspected.is_some_and(|since| since > ended);
@@ -52,6 +83,11 @@ impl Check<CheckContext<'_>> for Accuracy {
         );
         cx.fail(observer, text)
     }
+
+    fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        let has_flag = |node: &Index| cx.runs(*node) && cx.nodes.has_bad_link(*node, cx.world.id(*node));
+        cx.world.indices().filter(has_flag).try_for_each(|node| Self::check_bad_link(node, node, cx))
+    }
 }
 
 #[cfg(test)]
@@ -65,6 +101,26 @@ mod tests {
     fn healthy_member_marked_down_is_detected() {
         let mut history = Fixture::new(3, "CM2");
         history.reports(0, Down, 2).assert_violation("n2 is marked down");
+    }
+
+    #[test]
+    fn member_hidden_without_a_recent_link_fault_is_detected() {
+        let mut paused = Fixture::new(3, "CM2");
+        paused
+            .after_secs(1)
+            .pauses(1)
+            .hides_for_bad_link(0, 2)
+            .assert_violation("n2 is hidden for a bad link");
+
+        let mut repaired = Fixture::new(3, "CM2");
+        repaired
+            .partitions(1, 2)
+            .after_secs(1)
+            .heals()
+            .after_secs(60)
+            .hides_for_bad_link(0, 2)
+            .assert_passes();
+        repaired.after_secs(3_600).hides_for_bad_link(0, 2).assert_violation("n2 is hidden for a bad link");
     }
 
     #[test]

@@ -38,7 +38,9 @@ impl Check<CheckContext<'_>> for Refutation {
         let exemption = cx
             .outdated_record(subject, member)
             .or(Exemption::UnknownAddress.when(!cx.knows_address(observer, subject)));
-        if !cx.finds(change == MemberChange::Down, exemption) {
+        // Check CM2 covers a member that is hidden for a bad link.
+        let is_down = change == MemberChange::Down && !cx.nodes.has_bad_link(observer, member.id);
+        if !cx.finds(is_down, exemption) {
             return Ok(());
         }
         let text = format!(

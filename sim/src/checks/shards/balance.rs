@@ -45,9 +45,13 @@ struct Share {
 }
 
 fn shares(views: &[(Index, View<'_>)], cx: &CheckContext<'_>) -> Vec<Share> {
+    // A member with a bad link has no weight, unless it is the last one that can own shards (rule B29).
+    let has_bad_link = |index: Index| cx.nodes.has_bad_link(index, cx.world.id(index));
+    let has_healthy = views.iter().any(|(index, view)| view.options().weight > 0 && !has_bad_link(*index));
+
     let share = |(index, view): &(Index, View<'_>)| Share {
         id: cx.world.id(*index),
-        weight: view.options().weight.into(),
+        weight: if has_healthy && has_bad_link(*index) { 0 } else { view.options().weight.into() },
         owned: view.owned().count(),
     };
     views.iter().map(share).collect()

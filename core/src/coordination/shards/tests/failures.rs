@@ -145,7 +145,7 @@ fn backoff_is_disabled_while_legacy_participant_is_live() {
 #[ignore = "long"]
 fn flap_damping_does_not_affect_the_shard_assignment() {
     let mut lan = cluster(&set());
-    let is_damped = |lan: &Lan| lan.nodes[&1].subsystems.membership.members.probation(NodeId(4)).is_some();
+    let is_damped = |lan: &Lan| lan.nodes[&1].probation(NodeId(4)).is_some();
     for _ in 0..lan.nodes[&1].config().membership.probation_returns + 1 {
         let paused = lan.nodes.remove(&4).expect("the node is running");
         seconds_until(60, || {
@@ -180,4 +180,19 @@ fn lost_shards_stay_unowned_while_their_reconnected_owner_stops() {
 
     lan.run_workers(5_000);
     assert_eq!(lan.owners().len(), 12);
+}
+
+// Rule B29.
+#[test]
+fn a_member_with_a_bad_link_hands_over_its_shards_unless_it_is_the_last_owner() {
+    let mut lan = cluster(&set());
+    lan.flag_link(4, true);
+    lan.run_workers(3_000);
+    assert_eq!((lan.owned(4).len(), lan.owners().len()), (0, 12));
+
+    for id in 1..=3 {
+        lan.command(id, Command::OpenShards(ShardSet { weight: 0, ..set() }));
+    }
+    lan.run_workers(5_000);
+    assert_eq!(lan.owned(4).len(), 12);
 }

@@ -105,6 +105,11 @@ impl Links {
         now < self.lagging_until && self.links.get(id).is_some_and(|link| now < link.lagging_until)
     }
 
+    /// Returns the members that have link statistics.
+    pub(in crate::data::broadcast) fn members(&self) -> impl Iterator<Item = NodeId> {
+        self.links.iter().map(|(id, _)| id).chain(self.silent.iter().copied())
+    }
+
     /// Marks a member as unresponsive (rule C11).
     pub(in crate::data::broadcast) fn mark_silent(&mut self, id: NodeId) {
         self.links.get_or_default(id).resumed = Time::MAX;

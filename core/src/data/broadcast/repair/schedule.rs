@@ -11,6 +11,7 @@ use super::{SOURCES_MAX, response_timeout, retry_delay, round_trip_timeout};
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::FRAGMENT_BYTES;
 use crate::base::time::Time;
+use crate::data::broadcast::log::ages::SequenceAges;
 use crate::data::broadcast::{BroadcastCtx, Timer};
 use crate::wire::Content;
 
@@ -21,6 +22,11 @@ const UNRESPONSIVE_POLLS_PER_WAIT: u32 = 8;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct RequestSchedule {
     pub(super) due: Time,
+    /// When this node learnt of each sequence number. The age that a peer reports includes the time in which
+    /// a partition prevented any search.
+    pub(super) discovered: SequenceAges,
+    /// Whether the last poll has found no member that knows the messages.
+    pub(super) awaits_members: bool,
     /// Members that have some of the messages, with the most recent last.
     pub(super) sources: SmallVec<[NodeId; SOURCES_MAX]>,
     /// The receiver of the current request, and what is still expected from it.

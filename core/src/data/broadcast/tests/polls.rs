@@ -170,3 +170,25 @@ fn stream_of_new_messages_does_not_postpone_a_request() {
         assert!(lan.delivered(receiver).contains(&"payload".into()), "from {origin}");
     }
 }
+
+// Rule C1.
+#[test]
+fn a_healed_member_waits_for_the_holders_of_an_old_message() {
+    let settings = BroadcastConfig::relay();
+    let mut lan = lan(3, settings.clone());
+    lan.side.insert(3, 1);
+    lan.send_text(1, "payload");
+    lan.run(10_000);
+    lan.start(boot(2, 1 << 40), &config(settings));
+    lan.run(50_000);
+
+    // Member 2 returns first. It knows of the message, but has lost its copy.
+    lan.side.insert(2, 1);
+    lan.run(15_000);
+    lan.command(3, Command::Join { seeds: vec![addr(2)] });
+    lan.run(5_000);
+    lan.side.clear();
+    lan.command(3, Command::Join { seeds: vec![addr(1)] });
+    lan.run(20_000);
+    assert_eq!(lan.delivered(3), ["payload"]);
+}

@@ -30,6 +30,7 @@ use crate::membership::swim::rules::Visibility;
 use crate::membership::swim::table::Entry;
 use crate::membership::swim::{Members, Timer};
 use crate::transport::context::Ctx;
+use crate::wire::Capability;
 
 /// How often each member has returned after being marked Down (rule B14).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -105,20 +106,27 @@ impl Members {
         let returned = before == MemberState::Down && state.is_live();
         let is_known = entry.is_shown() && entry.visibility() == Visibility::Announced;
         let starts_probation = returned && is_known && (1..=returns).contains(&settings.probation_returns);
-        if starts_probation {
+        let returns_with_flag =
+            returned && entry.supports(Capability::BadLink) && self.uses_link_flags(cx.config);
+        if returns_with_flag {
+            self.link_flags.on_returned(id);
+        }
+
+        let stays_hidden = starts_probation || returns_with_flag && is_known;
+        if stays_hidden {
             self.table.set_visibility(id, Visibility::Probation);
         }
 
-        // Every new suspicion restarts the timer.
+        // Every new suspicion restarts the timer. A member that its flag hides has none (rule B29).
+        let needs_timer = was_on_probation && !self.has_bad_link(id);
         if starts_probation
-            || was_on_probation
-                && (state == MemberState::Suspect || self.deadlines.at(Timer::Probation(id)).is_none())
+            || needs_timer && (state == MemberState::Suspect || self.local_probation(id).is_none())
         {
             let until = cx.now + probation_period(cx.config, self.cluster_size(), returns);
             self.deadlines.arm(Timer::Probation(id), until, cx.now);
         }
 
-        starts_probation || was_on_probation
+        stays_hidden || was_on_probation
     }
 
     /// Ends the probation of a member that is Alive, or restarts the timer if it is suspected.

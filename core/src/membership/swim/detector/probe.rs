@@ -105,6 +105,11 @@ impl Probe {
         if self.acks.path && is_published { ProbeAcks { record: true, path: false } } else { self.acks }
     }
 
+    /// Returns whether several helpers were asked, and none responded. One silent helper may have failed itself.
+    const fn is_silent(self) -> bool {
+        self.helpers > 1 && self.nacks == 0 && self.helper.is_none()
+    }
+
     /// Returns the local health penalty if the probe fails. Each helper that did not even send a nack
     /// suggests a local fault (Lifeguard §IV-A).
     const fn health_penalty(self) -> u8 {
@@ -363,6 +368,7 @@ impl Detector {
     /// Ends the probes of the last period and starts the next ones.
     pub(in crate::membership::swim) fn start_probes(&mut self, members: &mut Members, cx: &mut Ctx<'_>) {
         self.finish_probes(members, cx);
+        members.expire_link_incidents(cx);
 
         let settings = &cx.config.membership;
         let slowdown = u32::from(self.health.multiplier()).max(cx.backoff);
@@ -479,6 +485,12 @@ impl Detector {
         });
 
         for probe in ended.iter().copied() {
+            if probe.is_silent() {
+                members.link_monitor.on_silent_probe();
+            } else {
+                members.link_monitor.on_answered_probe();
+            }
+
             let addr = members.table.get(probe.target).and_then(Entry::addr);
 
             // An ack from the previous address must not end the use of a path. The new address is untested.
@@ -631,6 +643,10 @@ impl Membership {
     /// relays.
     pub(in crate::membership::swim) fn on_ack(&mut self, source: &Source, seq: u32, cx: &mut Ctx<'_>) {
         self.detector.prober.measure(source.sender, seq, cx);
+        if self.backoff() > 1 {
+            self.members.link_monitor.on_delay(cx);
+        }
+
         self.detector.on_probe_ack(&mut self.members, source.sender, seq, None);
         self.detector.complete_ping(&mut self.members, source.sender, seq, cx);
         if source.trust == Trust::Validated {

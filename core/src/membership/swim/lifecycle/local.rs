@@ -361,6 +361,7 @@ impl Membership {
                 cx.stats.refutations += 1;
                 self.detector.health.worsen(1);
                 self.members.refute(cx);
+                self.members.note_own_refutation(cx);
             }
             Reaction::Jump(reported) => self.members.jump_epoch(reported, cx),
             Reaction::Outrank { duplicate, above } => {

@@ -257,3 +257,50 @@ fn silent_seeds_make_room_for_new_ones() {
     lan.run(1_000);
     assert_eq!(live_and_gone(&lan, 1).0, [1, 2]);
 }
+
+fn possible_losses(lan: &Lan, id: u64) -> usize {
+    lan.notices.iter().filter(|entry| **entry == (id, Notice::PossiblyLost)).count()
+}
+
+// Rule C19.
+#[test]
+fn a_member_that_has_missed_displaced_departures_reports_a_possible_loss() {
+    for (departures, notices) in [(0, 0), (12, 1)] {
+        let mut lan = cluster(3, 8, 2);
+        lan.side.insert(3, 1);
+        churn(&mut lan, 10..10 + departures);
+        lan.run(20_000);
+        assert_eq!(possible_losses(&lan, 3), 0);
+
+        lan.side.clear();
+        lan.run(30_000);
+        start(&mut lan, 30);
+        assert_eq!([possible_losses(&lan, 3), possible_losses(&lan, 30)], [notices, 0]);
+    }
+}
+
+// Rule C19.
+#[test]
+fn a_partition_that_outlasts_tombstones_is_reported_as_a_possible_loss() {
+    let mut config = Config::lan("test");
+    config.membership.forget_after = Duration::from_secs(120);
+    for (seconds, notices) in [(20, 0), (70, 1), (160, 1)] {
+        let mut lan = Lan::with(2, &config);
+        lan.run(3_000);
+        lan.side.insert(2, 1);
+        lan.run(seconds * 1_000);
+
+        lan.side.clear();
+        lan.run(30_000);
+        assert_eq!(possible_losses(&lan, 2), notices, "after {seconds} s");
+    }
+}
+
+#[test]
+fn members_that_have_left_are_not_tracked_for_differing_roots() {
+    let mut lan = cluster(2, 8, 2);
+    churn(&mut lan, 10..14);
+    for node in lan.nodes.values() {
+        assert!(node.subsystems.membership.members.sync.differing().all(|id| id.0 <= 2));
+    }
+}

@@ -687,3 +687,17 @@ fn flap_damping_spares_a_voter_that_the_quorum_needs() {
         assert_eq!(lan.nodes[&1].probation(NodeId(3)).is_some(), is_damped, "voter {voter}");
     }
 }
+
+// Rule B1.
+#[test]
+#[ignore = "long"]
+fn only_a_sample_of_a_large_cluster_sends_final_pings() {
+    let mut lan = Lan::new(120);
+    lan.run(8_000);
+    lan.nodes.remove(&7);
+    lan.run(10_000);
+
+    let verdicts: u64 = lan.nodes.values().map(|node| node.stats().downs_declared).sum();
+    assert!(lan.nodes.values().all(|node| node.member_count() == 119));
+    assert!(verdicts < 50 && lan.undeliverable.len() < 700, "{verdicts}, {}", lan.undeliverable.len());
+}

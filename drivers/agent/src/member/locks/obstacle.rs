@@ -93,7 +93,10 @@ impl Obstacle {
 
     fn held(node: &Node, holder: NodeId) -> Self {
         let name = node_label(node, holder);
-        if node.member(holder).is_none_or(|member| member.state != MemberState::Down) {
+
+        // A hidden member still runs, and renews its locks.
+        let is_hidden = node.probation(holder).is_some();
+        if is_hidden || node.member(holder).is_none_or(|member| member.state != MemberState::Down) {
             return Self::new(Kind::Held, format!("{name} holds it"));
         }
         // The holder's TTL is unknown, so report the longest time for which the leader reserves a lock: four

@@ -90,10 +90,13 @@ pub enum WarningId {
     NotReady,
     /// The member has stopped.
     Stopped,
+    /// This member reports that its own link is bad.
+    BadLink = 42,
     /// The warning was decoded from the output of another release.
+    // Serde needs this variant last, and its released discriminant must not change.
     #[default]
     #[serde(other)]
-    Unknown,
+    Unknown = 41,
 }
 
 impl WarningId {
@@ -117,6 +120,7 @@ impl WarningId {
             Self::ReplicationStalled => "replication",
             Self::Congestion => "congestion",
             Self::Lag => "lag",
+            Self::BadLink => "link",
             Self::SmallMtu => "mtu",
             Self::MixedLayers | Self::VoterWithoutCoordination => "layers",
             Self::StuckShards => "requests",

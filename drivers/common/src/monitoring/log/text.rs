@@ -349,6 +349,11 @@ fn data_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<St
         Notice::Lost { origin, first, last, .. } => {
             format!("broadcasts {first} to {last} of {}", label(*origin))
         }
+        Notice::PossiblyLost => {
+            "broadcasts may be missing: after a long partition or many departures, the cluster has \
+                                 forgotten their senders"
+                .to_owned()
+        }
         Notice::Unstored { slot, messages: 0 } => {
             format!("the disk has not confirmed a write of {} for 10 s", slot.file_name())
         }

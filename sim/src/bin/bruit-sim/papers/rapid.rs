@@ -5,9 +5,10 @@
 //!
 //! bruit has no consensus on views and keeps contacting down members, so the ten may flap here too. Two
 //! settings limit flapping (rule B14). `flap_half_life` delays the failure verdict more each time that a
-//! member returns. `probation_returns` keeps a flapping member down until it is stable. The experiment runs
-//! with both settings, without the second, and without either. It measures the changes per minute at a
-//! healthy member, the time of the last change, how often view sizes differ, and the false positives.
+//! member returns. `probation_returns` keeps a flapping member down until it is stable, and hides a member
+//! that reports a bad link (rule B29). The experiment runs with both settings, without the second, and
+//! without either. It measures the changes per minute at a healthy member, the time of the last change, how
+//! often view sizes differ, and the false positives.
 
 use core::fmt::Write as _;
 use core::time::Duration;
@@ -17,6 +18,7 @@ use bruit_core::{Config, MemberChange, Time};
 use super::{Options, in_parallel, subject};
 use bruit_sim::{Delay, Flap, Gray, InFlight, Index, Link, NetworkConfig, Partition};
 
+const NO_CHECKS: &str = "the experiment has no checks that can fail";
 const MEMBERS: u32 = 1_000;
 const FAULT_DURATION: Duration = Duration::from_secs(900);
 /// The time limit for convergence after the fault. It exceeds the longest time for which a flapping member
@@ -159,7 +161,27 @@ pub(super) fn run(options: &Options) -> String {
          minimum and maximum view size then.\nhealed: time from the end of the fault until all \
          members know each other."
     );
+
+    let started = members * 2;
+    let time = super::seconds(start_together(options.seed, started));
+    let _ = writeln!(text, "Start: {started} members start together, and know each other after {time}");
     text
+}
+
+/// Returns the time in which members that start together learn of each other. Their only seed has a limited
+/// link and CPU.
+fn start_together(seed: u64, members: u32) -> Option<Duration> {
+    const GIGABIT_KBIT: u32 = 1_000_000;
+    const QUEUE_BYTES: u32 = 1 << 20;
+    const EVENT_COST: Duration = Duration::from_micros(50);
+
+    let mut sim = subject::empty_sim(seed, &Config::lan("rapid"));
+    sim.spawn_many(1).expect(NO_CHECKS);
+    sim.set_link_rate(Index(0), GIGABIT_KBIT, QUEUE_BYTES).expect(NO_CHECKS);
+    sim.set_event_cost(Index(0), EVENT_COST).expect(NO_CHECKS);
+
+    sim.spawn_many(members - 1).expect(NO_CHECKS);
+    sim.run_until(HEAL_TIMEOUT, bruit_sim::Cluster::all_know_all).expect(NO_CHECKS)
 }
 
 fn run_once(
@@ -170,7 +192,6 @@ fn run_once(
     config: &Config,
     fault: &Fault,
 ) -> Outcome {
-    const NO_CHECKS: &str = "the experiment has no checks that can fail";
     let delay = Delay::Uniform { min: Duration::from_micros(200), max: Duration::from_millis(2) };
     let mut sim = subject::cluster(seed, members, config, NetworkConfig::uniform(Link::with_delay(delay)));
 
