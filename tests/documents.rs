@@ -21,6 +21,7 @@ documents! {
     PageStore: "../docs/store.md",
     PageRegisters: "../docs/registers.md",
     PageLeaderAndLocks: "../docs/leader-and-locks.md",
+    PageSchedules: "../docs/schedules.md",
     PageShards: "../docs/shards.md",
     PageAgent: "../docs/agent.md",
     PageAgentReference: "../docs/agent-reference.md",

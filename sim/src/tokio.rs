@@ -329,6 +329,13 @@ impl<S: 'static> Test<S> {
         self
     }
 
+    /// Lets tasks panic with a message that contains `text`, to test how the service recovers. Any other panic still
+    /// fails the run.
+    pub const fn expect_panic(mut self, text: &'static str) -> Self {
+        self.inner.settings.expected_panic = Some(text);
+        self
+    }
+
     /// Delays every datagram by `delay` in each direction, instead of by a few milliseconds. Use half of the
     /// round trip between your hosts.
     pub const fn link_delay(mut self, delay: Duration) -> Self {

@@ -14,7 +14,13 @@ const LIBRARY_MANIFEST: &str = include_str!("../packaging/kubernetes/ledger.yaml
 /// Returns the name and the contents of each packaging file.
 fn files() -> Vec<(String, String)> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging");
-    let names = ["bruit.service", "Dockerfile", "kubernetes/bruit.yaml", "kubernetes/ledger.yaml"];
+    let names = [
+        "bruit.service",
+        "bruit-schedule.service",
+        "Dockerfile",
+        "kubernetes/bruit.yaml",
+        "kubernetes/ledger.yaml",
+    ];
     let read = |name: &str| {
         std::fs::read_to_string(dir.join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
     };

@@ -36,6 +36,7 @@ mod queries;
 mod recorder;
 mod registers;
 mod requests;
+mod schedules;
 mod settings;
 mod setup;
 mod shards;
@@ -338,6 +339,7 @@ impl Driver {
         self.halt_if_finished();
         if is_tick && !self.is_stopped() {
             self.report_warning_changes();
+            self.list_schedules_if_due(out);
         }
         answer
     }
@@ -349,7 +351,9 @@ impl Driver {
             if let Some(simulator) = self.environment.simulator() {
                 simulator.on_action(&action);
             }
-            if let (Some(notices), Action::Notify(notice)) = (&mut self.app_notices, &action) {
+            if let (Some(notices), Action::Notify(notice)) = (&mut self.app_notices, &action)
+                && !self.register_callers.awaits(notice)
+            {
                 notices.push_back(notice.clone().into_owned());
             }
 

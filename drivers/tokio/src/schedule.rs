@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bruit_core::Rejected;
+use bruit_core::text::quoted;
 use bruit_driver::schedule::{Holder, Occurrence, Schedule, run_next};
 use bruit_driver::udp::TaskResult;
 
@@ -16,8 +17,9 @@ impl Bruit {
     /// Runs `job` at each due time of the schedule, on one member. Call it on every member that may run the job.
     ///
     /// Runs do not overlap, under the conditions of locks. After an outage, only the latest missed run starts. A
-    /// run that fails or is interrupted starts again, up to its [attempts](Schedule::attempts). **A run can
-    /// therefore repeat after it has completed**, if its member crashes before it has recorded the success.
+    /// run that fails, panics or is interrupted starts again, up to its [attempts](Schedule::attempts). **A
+    /// run can therefore repeat after it has completed**, if its member crashes before it has recorded the
+    /// success.
     ///
     /// The job must return `Ok` only if its work is complete. It is cancelled like the task of a
     /// [singleton](Self::spawn_singleton). The schedule's state is stored in the [registers](Self::registers).
@@ -51,6 +53,10 @@ impl Bruit {
     where
         F: Future<Output = TaskResult> + Send + 'static,
     {
+        for warning in schedule.warnings() {
+            self.shared.warn_of_schedule(&format!("{}: {warning}", quoted(schedule.name())));
+        }
+
         let job: Job = Arc::new(move |run| Box::pin(job(run)));
         self.spawn_singleton(schedule.name().to_owned(), move |lock| {
             TaskHolder { lock, job: Arc::clone(&job) }.run_all(schedule.clone())

@@ -1,12 +1,15 @@
 //! Runs a job at its due times, on the member that holds the schedule's lock.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bruit_core::Rejected;
+use bruit_core::text::quoted;
 use bruit_driver::schedule::{Holder, Occurrence, Schedule, run_next_blocking};
-use bruit_driver::udp::TaskResult;
+use bruit_driver::udp::{LockUse, TaskResult};
 
 use crate::handle::Bruit;
+use crate::lock::Lock;
 use crate::registers::Registers;
 use crate::singleton::{Singleton, SingletonTask};
 
@@ -14,8 +17,9 @@ impl Bruit {
     /// Runs `job` at each due time of the schedule, on one member. Call it on every member that may run the job.
     ///
     /// Runs do not overlap, under the conditions of locks. After an outage, only the latest missed run starts. A
-    /// run that fails or is interrupted starts again, up to its [attempts](Schedule::attempts). **A run can
-    /// therefore repeat after it has completed**, if its member crashes before it has recorded the success.
+    /// run that fails, panics or is interrupted starts again, up to its [attempts](Schedule::attempts). **A
+    /// run can therefore repeat after it has completed**, if its member crashes before it has recorded the
+    /// success.
     ///
     /// The job must return `Ok` only if its work is complete. Its thread cannot be cancelled, so it must check
     /// [`Run::token`] before each unit of work. The schedule's state is stored in the
@@ -34,6 +38,10 @@ impl Bruit {
         schedule: Schedule,
         job: impl Fn(Run) -> TaskResult + Send + Sync + 'static,
     ) -> Result<SingletonTask, Rejected> {
+        for warning in schedule.warnings() {
+            self.shared.warn_of_schedule(&format!("{}: {warning}", quoted(schedule.name())));
+        }
+
         self.spawn_singleton(schedule.name().to_owned(), move |lock| {
             let holder = ThreadHolder { lock, job: &job };
             while holder.is_held() {
@@ -41,6 +49,13 @@ impl Bruit {
             }
             Ok(())
         })
+    }
+
+    /// Queues for a lock as the task of a schedule does. For the agent.
+    #[doc(hidden)]
+    pub fn lock_as_standby(&self, name: &str) -> Result<Lock, Rejected> {
+        let ttl = self.read(|node| node.config().election.lock_ttl());
+        LockUse::begin_singleton(Arc::clone(&self.shared), name.to_owned(), ttl).map(Lock::new)
     }
 }
 

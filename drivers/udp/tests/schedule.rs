@@ -22,6 +22,5 @@ fn each_run_continues_where_the_last_success_ended() {
     assert!(bruit.metrics().to_prometheus().contains(r#"schedule="a \"job\"xx"#));
 
     task.expect("spawned").stop();
-    assert_eq!(bruit.metrics().schedules, []);
     assert_eq!(bruit.schedules().expect("listed")[0].member, "a");
 }

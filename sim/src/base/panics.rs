@@ -15,6 +15,8 @@ thread_local! {
     static LOCATION: RefCell<Option<String>> = const { RefCell::new(None) };
     /// The location and message of the first panic since `first_in` started.
     static FIRST_PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
+    /// A part of the message of the panics that `first_in` ignores.
+    static EXPECTED: Cell<Option<&'static str>> = const { Cell::new(None) };
 }
 
 static IS_HOOK_INSTALLED: AtomicBool = AtomicBool::new(false);
@@ -28,6 +30,10 @@ impl Hook {
     fn on_panic(&self, info: &PanicHookInfo<'_>) {
         let location = info.location().map(|location| format!("{}:{}", location.file(), location.line()));
         let message = panic_message(info.payload());
+        if EXPECTED.get().is_some_and(|text| message.contains(text)) {
+            return;
+        }
+
         let first = FIRST_PANIC
             .take()
             .unwrap_or_else(|| format!("{}: {message}", location.as_deref().unwrap_or_default()));
@@ -85,11 +91,13 @@ pub(crate) fn catch<R>(f: impl FnOnce() -> R) -> Result<R, String> {
 }
 
 /// Calls `f`, and returns its first panic. This includes panics that are caught inside `f`, such as those of
-/// Tokio tasks.
+/// Tokio tasks, unless their message contains `expected`.
 #[cfg(feature = "tokio")]
-pub(crate) fn first_in(f: impl FnOnce()) -> Option<String> {
+pub(crate) fn first_in(expected: Option<&'static str>, f: impl FnOnce()) -> Option<String> {
     FIRST_PANIC.set(None);
+    EXPECTED.set(expected);
     let result = catch(f);
+    EXPECTED.set(None);
     FIRST_PANIC.take().or(result.err())
 }
 

@@ -11,6 +11,8 @@ pub(super) struct HostSettings {
     pub(super) variables: BTreeMap<String, String>,
     pub(super) request_delay_max: Duration,
     pub(super) link_delay: Option<Duration>,
+    /// A part of the message of the panics that do not fail a run.
+    pub(super) expected_panic: Option<&'static str>,
     /// The nanoseconds that are added to the wall clocks of all hosts.
     pub(super) wall_offset_nanos: u64,
     /// The interval at which a runtime is polled, because Tokio does not expose its next deadline.
@@ -23,6 +25,7 @@ impl Default for HostSettings {
             variables: BTreeMap::new(),
             request_delay_max: Duration::ZERO,
             link_delay: None,
+            expected_panic: None,
             wall_offset_nanos: 0,
             timer_resolution: Duration::from_millis(10),
         }

@@ -94,7 +94,7 @@ impl Service {
 
         *lock(&self.world.step) = Some(self.last_step);
         CURRENT_STEP.set((self.last_step.node, self.last_step.at));
-        let panic = panics::first_in(|| f(self));
+        let panic = panics::first_in(self.world.settings.expected_panic, || f(self));
         *lock(&self.world.step) = None;
 
         if let Some(text) = panic {

@@ -31,15 +31,17 @@ async fn member(host: Host, log: Log, defect: Option<Defect>) -> Result<(), Box<
     }
 
     let reader = bruit.clone();
+    let observed = log.clone();
     let observer = tokio::spawn(async move {
         loop {
             tokio::time::sleep(Duration::from_secs(5)).await;
-            log.observe(reader.schedules().await.unwrap_or_default());
+            observed.observe(reader.schedules().await.unwrap_or_default());
         }
     });
 
     shutdown.await;
     observer.abort();
+    log.count_leave();
     bruit.leave(Duration::from_secs(5)).await?;
     Ok(())
 }
@@ -50,6 +52,8 @@ fn test(defect: Option<Defect>) -> Test<Log> {
         .timer_resolution(Duration::from_millis(100))
         .delay_requests(Duration::from_millis(100))
         .within(Duration::from_secs(120))
+        .expect_panic(jobs::PANIC)
+        .always_ok("no run is lost silently", |run| run.state().silent_loss().map_or(Ok(()), Err))
         .always_ok("the guarantee holds", |run| run.state().first_violation().map_or(Ok(()), Err))
         .finally("the nightly job has succeeded, or has used its attempts", |run| {
             run.state()
@@ -93,11 +97,27 @@ fn without_faults_a_nightly_job_starts_once_within_100_ms() {
 fn a_rolling_restart_loses_no_nightly_run() {
     test(None)
         .faults([Kind::Leaves])
-        .finally("the job has completed", |run| {
-            run.state().of("nightly", |history| !history.completed.is_empty())
+        .finally("the jobs have completed", |run| {
+            ["nightly", "backup", "panicking"]
+                .iter()
+                .all(|name| run.state().of(name, |history| !history.completed.is_empty()))
         })
         .seeds(0..10)
         .run();
+}
+
+#[test]
+#[ignore = "deep"]
+fn no_run_is_lost_silently_in_deployments_with_crashes_and_clock_steps() {
+    test(None).faults([Kind::Leaves, Kind::Crashes, Kind::ClockSteps]).seeds(100..400).run();
+}
+
+#[test]
+#[ignore = "long"]
+fn a_job_that_panics_unexpectedly_fails_the_test() {
+    let result =
+        test(None).expect_panic("another panic").faults([]).shrink_for(Duration::ZERO).seeds(0..1).try_run();
+    assert!(result.is_err_and(|failure| failure.to_string().contains(jobs::PANIC)));
 }
 
 #[test]

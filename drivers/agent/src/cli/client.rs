@@ -262,11 +262,12 @@ pub(crate) enum ClientCommand {
     /// Run a command on time, on one member, like cron.
     ///
     /// Keep the same command line running on every host that may run the job. It continues across restarts of
-    /// the agent, until it receives SIGTERM or Ctrl-C. The agents need --voters.
+    /// the agent, until it receives a signal. The first SIGTERM lets a running job finish. A second one, or Ctrl-C,
+    /// stops the job, and another host repeats the run. The agents need --voters.
     ///
     /// Each run is supervised as under `bruit lock`. The command also receives BRUIT_DUE (the due time in
     /// seconds since 1970), BRUIT_SINCE (the due time of the last success, or empty) and BRUIT_ATTEMPT. It must
-    /// exit with 0 only if its work is complete.
+    /// exit with 0 only if its work is complete. If bruit has signalled it, it is interrupted whatever its exit code.
     ///
     /// A failed or interrupted run is retried, so a run that completes just before a crash can repeat. After an
     /// outage, only the latest missed run starts.
@@ -275,6 +276,17 @@ pub(crate) enum ClientCommand {
     Schedule(super::schedules::ScheduleArgs),
     /// List schedules, with their last and next runs.
     Schedules,
+    /// Repeat the latest run of a schedule now.
+    ///
+    /// The member that holds the schedule starts the job, so runs cannot overlap. The job gets the latest due time
+    /// again, and all its attempts. This command exits once the job has started; `bruit schedules` shows the result.
+    RunNow {
+        /// The name of the schedule.
+        name: String,
+        /// Withdraw the request and exit with 1 if no run has started after this time.
+        #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = crate::base::duration::positive, allow_hyphen_values = true)]
+        wait: Duration,
+    },
     /// Show shard sets and their owners.
     ///
     /// Applications open shard sets with the library. This command reads what they publish in their member

@@ -21,7 +21,7 @@ const TOPICS: [(&str, &[&str]); 12] = [
         &["lock", "locks", "shards", "leader", "resign", "elect", "status", "roster", "domains"],
     ),
     ("Maintenance of the voters", &["can-stop", "recover"]),
-    ("Scheduled jobs", &["schedule", "schedules"]),
+    ("Scheduled jobs", &["schedule", "schedules", "run-now"]),
     ("Encryption", &["keygen", "keyring"]),
     ("Tools (no agent needed)", &["estimate", "replay", "archived", "completions", "man", "version"]),
 ];

@@ -68,6 +68,14 @@ const EXIT_LOCK_LOST: u8 = 143;
 /// by spaces. Nested `bruit lock` commands each add a token.
 const LOCK_TOKENS_VARIABLE: &str = "BRUIT_LOCK_TOKENS";
 
+/// How a request waits for its lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Queueing {
+    InOrder,
+    /// The newest waiter usually wins, because a rolling restart has already passed its host (rule E36).
+    Standby,
+}
+
 /// A command, and the environment variables that are added for it.
 #[derive(Debug, Serialize, Deserialize)]
 struct Job {
@@ -89,13 +97,13 @@ enum Outcome {
 
 /// Waits for a lock and runs the command. The failure carries the exit code.
 pub(crate) fn lock(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    run(args, control, json).map_err(|failure| {
+    run(args, Queueing::InOrder, control, json).map_err(|failure| {
         let code = if let Failure::Exit(code, _) = failure { code } else { EXIT_LOCK_REFUSED };
         stderr::exit_failure(code, failure.to_string())
     })
 }
 
-fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
+fn run(args: &LockArgs, queueing: Queueing, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     #[cfg(target_os = "linux")]
     let inherited = internal::InheritedFds::list();
     #[cfg(target_os = "linux")]
@@ -112,6 +120,7 @@ fn run(args: &LockArgs, control: Option<PathBuf>, json: bool) -> Result<(), Fail
         ttl_ms: args.ttl.map(millis),
         inside: enclosing.split_whitespace().map(str::to_owned).collect(),
         stops_on_close: true,
+        standby: queueing == Queueing::Standby,
     };
     let session = Session::acquire(request, control.clone())?;
     if args.command.is_empty() {

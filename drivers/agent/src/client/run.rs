@@ -13,7 +13,7 @@ use crate::base::duration::millis;
 use crate::base::failure::Failure;
 use crate::base::format::state_name;
 use crate::base::input;
-use crate::base::output::{print, print_raw};
+use crate::base::output::{print, print_raw, warn};
 use crate::base::roster::RosterFile;
 use crate::cli::{ClientCommand, Domains, Format, Keys, KvCommand, MembersArgs, Peers, RosterCommand, Tags};
 use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
@@ -70,6 +70,9 @@ fn execute(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Res
     if let ClientCommand::Schedules = command {
         return schedules::list(control, json);
     }
+    if let ClientCommand::RunNow { name, wait } = command {
+        return schedules::run_now(name, *wait, control, json);
+    }
     if let ClientCommand::Answer(args) = command {
         return query::answer(args, control, json);
     }
@@ -82,6 +85,10 @@ fn execute(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Res
         && !yes
     {
         force::confirm()?;
+    }
+
+    if let ClientCommand::CanStop { .. } | ClientCommand::Recover { .. } = command {
+        warn_unless_agent_rehearses(&connect(control.clone())?);
     }
 
     let stream = connect(control)?;
@@ -142,6 +149,17 @@ fn execute(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Res
         return Err(Failure::AlreadyReported);
     }
     incomplete.map_or(Ok(()), |incomplete| Err(Failure::Refused(incomplete.to_owned())))
+}
+
+/// An agent of 0.1.6 does not know that its checks are weaker, so the client must say so.
+fn warn_unless_agent_rehearses(stream: &UnixStream) {
+    const FIRST_REVISION: u32 = 3;
+
+    let hello =
+        Agent::send(stream, &Request::Hello {}).and_then(|mut agent| agent.reply(Some(RESPONSE_TIMEOUT)));
+    if let Ok(Reply::Hello { protocol: ..FIRST_REVISION, .. }) = hello {
+        warn("not rehearsed: the agent predates 0.1.7, and such voters judge only by what they last heard");
+    }
 }
 
 /// Gives an unknown outcome its own exit code. The message shows it, because an agent of an earlier release sends
@@ -274,6 +292,7 @@ fn request(command: &ClientCommand) -> Result<(Request, Duration), Failure> {
         | ClientCommand::Lock(_)
         | ClientCommand::Schedule(_)
         | ClientCommand::Schedules
+        | ClientCommand::RunNow { .. }
         | ClientCommand::Top => {
             unreachable!("these commands are dispatched earlier")
         }

@@ -1,16 +1,66 @@
-//! `bruit schedules`: lists the records of all schedules.
+//! `bruit schedules` lists the records of all schedules, and `bruit run-now` requests a run.
 
 use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use bruit_driver::schedule::{KEY_PREFIX, RunState, ScheduleStatus};
+use bruit_driver::schedule::{KEY_PREFIX, REQUEST_PREFIX, RunRequest, RunState, ScheduleStatus};
 use jiff::Timestamp;
 use serde_json::json;
 
+use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
-use crate::base::label::harmless;
-use crate::base::output::{print, print_raw};
+use crate::base::label::{harmless, quoted};
+use crate::base::output::{print, print_raw, warn};
 use crate::base::table::table;
 use crate::client::registers::{self, Session};
+use crate::protocol::Request;
+
+/// A schedule is overdue if no run has started or succeeded this many seconds after a due time.
+const START_TOLERANCE: u64 = 10;
+/// A running job is overdue after this many seconds, as in the documented alert. Its member may have crashed.
+const RUN_TOLERANCE: u64 = 3_600;
+/// How often `run-now` checks whether its run has started.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Why a schedule needs an operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Problem {
+    Blocked,
+    Overdue,
+}
+
+impl Problem {
+    fn of(status: &ScheduleStatus, now: SystemTime) -> Option<Self> {
+        if status.is_blocked(now) {
+            return Some(Self::Blocked);
+        }
+
+        let tolerance = if status.is_running() { RUN_TOLERANCE } else { START_TOLERANCE };
+        let is_late = unix_seconds(now).saturating_sub(status.success_due) > tolerance;
+        (is_late && status.state != RunState::Unreadable).then_some(Self::Overdue)
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Blocked => "blocked",
+            Self::Overdue => "overdue",
+        }
+    }
+
+    const fn remedy(self) -> &'static str {
+        match self {
+            Self::Blocked => {
+                "blocked: the record was written in the future, so no run starts. Correct the clocks, and then run \
+                 `bruit register delete bruit.schedule/NAME`"
+            }
+            Self::Overdue => {
+                "overdue: a due run has not succeeded. If `bruit locks` shows no holder, start the schedule again. \
+                 `bruit run-now NAME` repeats a failed run, and `bruit register delete bruit.schedule/NAME` retires a job"
+            }
+        }
+    }
+}
 
 pub(super) fn list(control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
     let registers = registers::list(&Session::open(control)?, KEY_PREFIX, None)?;
@@ -18,20 +68,103 @@ pub(super) fn list(control: Option<PathBuf>, json: bool) -> Result<(), Failure> 
         .iter()
         .filter_map(|register| ScheduleStatus::read(&register.key, &register.value.to_vec()?))
         .collect();
+    let problems: Vec<_> = schedules.iter().map(|status| Problem::of(status, SystemTime::now())).collect();
 
     if json {
-        print(json!({ "schedules": schedules }));
-    } else {
-        let rows: Vec<_> = schedules.iter().map(row).collect();
-        print_raw(&table(["NAME", "RULE", "LAST", "RESULT", "MEMBER", "NEXT", "ERROR"], &rows));
+        let mut entries = json!(schedules);
+        for (index, problem) in problems.iter().enumerate() {
+            entries[index]["problem"] = json!(problem.map(Problem::name));
+        }
+        print(json!({ "schedules": entries }));
+        return Ok(());
+    }
+
+    let rows: Vec<_> =
+        schedules.iter().zip(&problems).map(|(status, problem)| row(status, *problem)).collect();
+    print_raw(&table(["NAME", "RULE", "LAST", "RESULT", "MEMBER", "NEXT", "ERROR"], &rows));
+    for problem in [Problem::Blocked, Problem::Overdue] {
+        if problems.contains(&Some(problem)) {
+            print(problem.remedy());
+        }
     }
     Ok(())
 }
 
-fn row(status: &ScheduleStatus) -> [String; 7] {
-    let mut result = format!("{:?}", status.state).to_lowercase();
+/// Stores a request for a run, waits until a holder has taken it, and removes it again.
+pub(super) fn run_now(
+    name: &str,
+    wait: Duration,
+    control: Option<PathBuf>,
+    json: bool,
+) -> Result<(), Failure> {
+    let session = Session::open(control)?;
+    let (before, request) = read(&session, name)?;
+    if before.is_blocked(SystemTime::now()) {
+        return Err(Failure::Refused(Problem::Blocked.remedy().to_owned()));
+    }
+    if before.is_running() {
+        warn(&format!("waiting for the current run on {}", harmless(&before.member)));
+    }
+
+    let key = format!("{REQUEST_PREFIX}{name}");
+    let value = Bytes::of(json!(request).to_string().as_bytes());
+    session.request(&Request::RegisterPut { key: key.clone(), value, expect: None, fence: None })?;
+
+    let started = Instant::now();
+    while started.elapsed() < wait && read(&session, name)?.1 == request {
+        thread::sleep(POLL_INTERVAL);
+    }
+    session.request(&Request::RegisterDelete { key, expect: None, fence: None })?;
+
+    // A regular run that has fallen due meanwhile also serves the request.
+    let (after, next_request) = read(&session, name)?;
+    if next_request == request || after.rule != before.rule || after.state == RunState::Skipped {
+        return Err(not_started(&after));
+    }
+
+    let text = format!(
+        "{} has started on {}; `bruit schedules` shows the result",
+        quoted(name),
+        harmless(&after.member)
+    );
+    print(if json { json!(after).to_string() } else { text });
+    Ok(())
+}
+
+/// Returns a schedule's status, and the request that its holder would take next.
+fn read(session: &Session, name: &str) -> Result<(ScheduleStatus, RunRequest), Failure> {
+    let key = format!("{KEY_PREFIX}{name}");
+    let unknown =
+        || Failure::Refused(format!("unknown schedule {}; `bruit schedules` lists them", quoted(name)));
+    let record = session.get(&key, None)?.ok_or_else(unknown)?;
+
+    let request = RunRequest::new(&record).map_err(|text| Failure::Refused(harmless(&text)))?;
+    Ok((ScheduleStatus::read(&key, &record).ok_or_else(unknown)?, request))
+}
+
+fn not_started(status: &ScheduleStatus) -> Failure {
+    let cause = if status.is_running() {
+        "the current run has not ended; repeat this command later, or pass a longer --wait"
+    } else {
+        "no holder has taken the request. Check that `bruit locks` shows one; a holder of release 0.1.6 ignores the \
+         request, so upgrade it"
+    };
+    Failure::Refused(format!("{} was not started: {cause}", quoted(&status.name)))
+}
+
+pub(super) fn unix_seconds(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+}
+
+fn row(status: &ScheduleStatus, problem: Option<Problem>) -> [String; 7] {
+    let is_stopped = status.state == RunState::Running && !status.is_running();
+    let mut result =
+        if is_stopped { "interrupted".to_owned() } else { format!("{:?}", status.state).to_lowercase() };
     if status.attempt > 1 {
         result += &format!(" (attempt {})", status.attempt);
+    }
+    if let Some(problem) = problem {
+        result += &format!(", {}", problem.name());
     }
 
     let zone = status.rule.rsplit(' ').next().unwrap_or_default();

@@ -7,11 +7,14 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use bruit_driver::ScheduleStatus;
 use bruit_driver::health::registers::describe;
 use bruit_udp::core::admin::{AdminOp, AdminResponse};
+use bruit_udp::core::election::Leadership::{Following, Leading};
 use bruit_udp::core::quorum::{Listed, NodeStatus, RosterChange, RosterVersion, Seat};
 use bruit_udp::{AdminError, Node, NodeId, Recovery, RegisterReport, RegisterState, Rejected};
 
+use crate::base::label::{harmless, quoted};
 use crate::member::control::Caller;
 use crate::member::errors;
 use crate::member::handler::RequestHandler;
@@ -75,10 +78,39 @@ impl RequestHandler {
 
         // The check has no effect, so every failure means "not safe", and none is an unknown outcome.
         match operation.run(AdminOp::CheckStop(voter), None) {
-            Ok(AdminResponse::SafeToStop { warnings, .. }) => Ok(Reply::SafeToStop { warnings }),
+            Ok(AdminResponse::SafeToStop { mut warnings, .. }) => {
+                warnings.extend(self.running_jobs(voter));
+                Ok(Reply::SafeToStop { warnings })
+            }
             Ok(_) | Err(AdminError::Unknown) => Err("not safe to stop: the check was interrupted".into()),
             Err(error) => Err(refusal(&error)),
         }
+    }
+
+    /// Returns a warning for each scheduled job that runs on this member, or on any member.
+    fn running_jobs(&self, member: Option<NodeId>) -> Vec<String> {
+        // Without a leader, the list would wait for its timeout.
+        let can_list = |node: &Node| {
+            node.registers().is_in_use()
+                && matches!(node.election().leadership(), Leading { .. } | Following { .. })
+        };
+        if !self.bruit.read(can_list) {
+            return Vec::new();
+        }
+
+        let name = member.map(|id| self.name_of(id));
+        let running =
+            self.bruit.schedules().into_iter().flatten().filter(|status| {
+                status.is_running() && name.as_ref().is_none_or(|name| *name == status.member)
+            });
+        let warning = |status: ScheduleStatus| {
+            format!(
+                "job running: the schedule {} runs on {}, and a stop of that member interrupts it",
+                quoted(&status.name),
+                harmless(&status.member)
+            )
+        };
+        running.map(warning).collect()
     }
 
     pub(super) fn recover_majority(

@@ -30,9 +30,13 @@ pub(crate) struct LockRequest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) inside: Vec<String>,
     /// Whether the client stops its work as soon as the lock is lost or the connection closes, whatever its
-    /// deadline. This field is last, so that an older agent names it only if it knows all the others.
+    /// deadline. The last two fields are only optimisations. An older agent names them only if it knows all
+    /// the others.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) stops_on_close: bool,
+    /// Whether to queue as a standby (rule E36). It has no effect together with `ttl_ms`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) standby: bool,
 }
 
 impl LockRequest {

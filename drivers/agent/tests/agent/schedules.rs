@@ -29,6 +29,7 @@ fn schedule(dir: &Path, agent: &Agent, rule: &str, script: &str) -> KillOnDrop {
     );
     let mut command = bruit();
     command.args(["schedule", "job", rule, "--control"]).arg(&agent.control);
+    command.stderr(fs::File::create(dir.join(format!("{}.schedule", agent.name))).expect("created"));
     KillOnDrop(command.args(["--", "sh", "-c", &script]).current_dir(dir).spawn().expect("it starts"))
 }
 
@@ -58,8 +59,12 @@ fn nth_start(dir: &Path, index: usize) -> Start {
 
 /// Stores the record of a yearly schedule that has missed a run.
 fn owe_yearly_run(agent: &Agent) {
+    store_yearly_record(agent, 0);
+}
+
+fn store_yearly_record(agent: &Agent, time: u64) {
     let record = json!({
-        "format": 1, "rule": "@yearly UTC", "next": 0, "written": 0, "success_due": 0,
+        "format": 1, "rule": "@yearly UTC", "next": time, "written": time, "success_due": time,
         "attempt": 0, "state": "new", "member": "", "error": "",
     });
     let put = ["register", "put", "bruit.schedule/job", &record.to_string()];
@@ -82,18 +87,94 @@ fn a_job_runs_twice_on_a_dev_agent() {
     assert!(agent.cli_ok(&["schedules"]).contains("job   every 2s"));
 }
 
-#[test]
-fn a_job_that_completes_after_sigterm_is_recorded_before_the_exit() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let agent = Agent::start_with(dir.path(), "a", &[], &["--dev"], "[election]\nlease = '1m'");
+/// Starts a job that runs until the file `finish` exists, and exits with 0 after SIGTERM too.
+fn start_long_job(dir: &Path) -> (Agent, KillOnDrop) {
+    let agent = Agent::start_with(dir, "a", &[], &["--dev"], "[election]\nlease = '1m'");
     owe_yearly_run(&agent);
-    let script = "trap 'exit 0' TERM; sleep 600 & touch ready; wait";
-    let mut schedule = schedule(dir.path(), &agent, "@yearly", script);
-    wait_until("the job runs", || dir.path().join("ready").exists().then_some(()));
+    let script = "trap 'exit 0' TERM; touch ready; until [ -e finish ]; do sleep 0.1; done; touch done";
+    let schedule = schedule(dir, &agent, "@yearly", script);
+    wait_until("the job runs", || dir.join("ready").exists().then_some(()));
+    (agent, schedule)
+}
 
+fn wait_for_log(dir: &Path, text: &str) {
+    wait_until(text, || fs::read_to_string(dir.join("a.schedule")).ok().filter(|log| log.contains(text)));
+}
+
+#[test]
+fn the_first_sigterm_lets_the_job_finish() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (agent, mut schedule) = start_long_job(dir.path());
     signal(&schedule.0, "TERM");
+    wait_for_log(dir.path(), "waiting for the running job");
+
+    fs::write(dir.path().join("finish"), "").expect("written");
     assert_eq!(schedule.0.wait().expect("it exits").code(), Some(0));
-    assert_eq!(status(&agent)["state"], "succeeded");
+    assert!(dir.path().join("done").exists() && status(&agent)["state"] == "succeeded");
+}
+
+#[test]
+fn a_signalled_job_is_repeated_whatever_its_exit_code_and_uses_no_attempt() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (agent, mut first) = start_long_job(dir.path());
+    signal(&first.0, "TERM");
+    wait_for_log(dir.path(), "waiting for the running job");
+    signal(&first.0, "TERM");
+    assert_eq!(first.0.wait().expect("it exits").code(), Some(0));
+    assert!(agent.cli_ok(&["schedules"]).contains("interrupted, overdue"));
+
+    let _second = schedule(dir.path(), &agent, "@yearly", "true");
+    assert_eq!(nth_start(dir.path(), 1).attempt, 2);
+    assert_eq!(status(&agent)["attempt"], 1);
+}
+
+#[test]
+fn run_now_starts_an_idle_schedule_and_fails_without_a_holder() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let agent = Agent::start_with_args(dir.path(), "a", &[], &["--dev"]);
+    let mut schedule = schedule(dir.path(), &agent, "@yearly", "true");
+    wait_until("the record", || (status(&agent)["state"] == "new").then_some(()));
+
+    assert!(agent.cli_ok(&["run-now", "job"]).contains("has started on a"));
+    wait_until("the success", || (status(&agent)["state"] == "succeeded").then_some(()));
+    signal(&schedule.0, "TERM");
+    schedule.0.wait().expect("it exits");
+
+    let output = agent.cli(&["run-now", "job", "--wait", "100ms"]);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("no holder has taken"), "{output:?}");
+    assert_eq!(starts(dir.path()).len(), 1);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_record_from_the_future_is_exported_as_overdue_until_it_is_deleted() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let agent = Agent::start_with_args(dir.path(), "a", &[], &["--dev"]);
+    store_yearly_record(&agent, 1 << 36);
+    assert_eq!(status(&agent)["problem"], "blocked");
+
+    let gauge = || {
+        let metrics = agent.cli_ok(&["stats", "--format", "prometheus"]);
+        metrics.lines().find(|line| line.starts_with("bruit_schedule_success_due")).map(str::to_owned)
+    };
+    assert!(wait_until("the gauge", gauge).ends_with(" 0"));
+    agent.cli_ok(&["register", "delete", "bruit.schedule/job"]);
+    wait_until("the end of the gauge", || gauge().is_none().then_some(()));
+}
+
+#[test]
+fn an_ignored_time_zone_is_reported_and_an_invalid_ttl_ends_the_command() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let agent = Agent::start_with_args(dir.path(), "a", &[], &["--dev"]);
+    let mut command = bruit();
+    command.args(["schedule", "job", "@daily", "--ttl", "9h", "--control"]).arg(&agent.control);
+    let output = command.args(["--", "true"]).env("CRON_TZ", "Europe/London").output().expect("it runs");
+
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.code() == Some(3) && text.contains("--time-zone") && text.contains("--ttl"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -179,6 +260,7 @@ fn a_killed_run_is_retried_once_on_another_host() {
         agents.iter().map(|agent| schedule(dir.path(), agent, "@yearly", script)).collect();
 
     let first = nth_start(dir.path(), 0);
+    assert!(agents[0].cli_ok(&["can-stop", &first.member, "--wait", "30s"]).contains("job running"));
     agents.retain(|agent| agent.name != first.member);
 
     let second = nth_start(dir.path(), 1);

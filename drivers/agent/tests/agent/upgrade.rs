@@ -265,7 +265,10 @@ fn assert_json_output_has_every_field(release: &Release) {
         ("members", "members"),
         ("roster-show", "roster show"),
         ("status", "status"),
-    ] {
+    ]
+    .into_iter()
+    .chain((release.commit == V0_1_6.commit).then_some(("schedules", "schedules")))
+    {
         let released = serde_json::from_slice(&output_of(release, &format!("{file}.json"))).expect("JSON");
         let args: Vec<_> = command.split(' ').chain(["--json"]).collect();
         wait_until(&format!("`bruit {command}` has the fields of {released}"), || {

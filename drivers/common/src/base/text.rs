@@ -1,5 +1,6 @@
 //! Text helpers: decoding of files, parsing and formatting of durations, and escaping of untrusted strings.
 
+use std::any::Any;
 use std::time::Duration;
 
 pub(crate) use bruit_core::text::decode_lossy;
@@ -60,6 +61,12 @@ pub fn hash(text: &str) -> String {
 pub fn node_label(node: &Node, id: NodeId) -> String {
     let member = node.member(id).filter(|member| !member.name.is_empty());
     member.map_or_else(|| id.to_string(), |member| harmless(&member.name))
+}
+
+/// Returns the message of a caught panic.
+pub(crate) fn panic_message(payload: &(dyn Any + Send)) -> &str {
+    let text = payload.downcast_ref::<String>().map(String::as_str);
+    text.or_else(|| payload.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }
 
 #[cfg(test)]

@@ -1,15 +1,13 @@
 //! The driver's part of readiness, health warnings and metrics.
 
-use std::collections::BTreeMap;
-
 use bruit_core::Readiness;
 use bruit_core::quorum::Reason;
 
 use super::Driver;
+use super::schedules::ExportedSchedules;
 use crate::monitoring::health::{self, HealthWarning, RecentWarnings, WarningChanges, WarningId};
 use crate::monitoring::metrics::{EventCounters, Metric, Metrics};
 use crate::monitoring::stop::StopReason;
-use crate::schedule::{RunState, ScheduleStatus};
 
 /// The gauges that are 0 on a stopped member. The node keeps its last state, and the alerts take the maximum over
 /// the cluster, so one stopped process would silence them.
@@ -36,8 +34,7 @@ pub(crate) struct Monitoring {
     pub(crate) counters: EventCounters,
     pub(crate) warnings: RecentWarnings,
     changes: WarningChanges,
-    /// The latest record that this member has read as the holder of each schedule.
-    schedules: BTreeMap<String, ScheduleStatus>,
+    pub(super) schedules: ExportedSchedules,
     /// The cause of the stop, if a notice has announced one.
     pub(crate) stop_reason: Option<StopReason>,
 }
@@ -69,8 +66,7 @@ impl Driver {
 
         let mut metrics = Metrics::of(&self.node, &self.monitoring.name, self.clock.now(), warnings);
         metrics.counters.extend(self.monitoring.counters.values());
-        let schedules = self.monitoring.schedules.values();
-        metrics.schedules = schedules.filter(|status| self.holds_lock(&status.name)).cloned().collect();
+        metrics.schedules = self.exported_schedules();
         metrics.counters.push(Metric::new(
             "runtime_stall_seconds",
             self.supervisors.blocked_total.as_secs(),
@@ -90,27 +86,6 @@ impl Driver {
             }
         }
         metrics
-    }
-
-    /// Keeps the result of a fenced read for the metrics, if it is a schedule's record. This covers the clients
-    /// of an agent as well as the library's own tasks.
-    pub(super) fn record_schedule(&mut self, key: &str, value: &[u8]) {
-        let Some(status) =
-            ScheduleStatus::read(key, value).filter(|status| status.state != RunState::Unreadable)
-        else {
-            return;
-        };
-
-        // Forgetting at each new name bounds the table by the number of locks that a member can hold.
-        let mut schedules = std::mem::take(&mut self.monitoring.schedules);
-        if schedules.insert(status.name.clone(), status).is_none() {
-            schedules.retain(|name, _| self.holds_lock(name));
-        }
-        self.monitoring.schedules = schedules;
-    }
-
-    fn holds_lock(&self, name: &str) -> bool {
-        !self.is_stopped() && self.node.locks().token(name, self.clock.now()).is_some()
     }
 
     /// Returns the warnings that follow from the current state.

@@ -47,11 +47,11 @@ impl<W: WakeUp> LockUse<W> {
         Ok(Self { shared, name, user, ttl, has_task: AtomicBool::new(false) })
     }
 
-    pub(crate) fn begin_singleton(
-        shared: Arc<Shared<W>>,
-        name: String,
-        ttl: Duration,
-    ) -> Result<Self, Rejected> {
+    /// Queues for the lock as a standby. `ttl` must be the default TTL.
+    ///
+    /// # Errors
+    /// The node rejects the request, or has stopped.
+    pub fn begin_singleton(shared: Arc<Shared<W>>, name: String, ttl: Duration) -> Result<Self, Rejected> {
         let user = shared.change(|driver, out| driver.begin_singleton_lock(&name, out))?;
         Ok(Self { shared, name, user, ttl, has_task: AtomicBool::new(false) })
     }

@@ -1,5 +1,15 @@
 //! The runtime-independent part of the drivers' schedules.
 
+use crate::handle::shared::{Shared, WakeUp};
+
+impl<W: WakeUp> Shared<W> {
+    /// Logs a warning about a schedule.
+    pub fn warn_of_schedule(&self, text: &str) {
+        let node = self.lock().monitoring.name.clone();
+        tracing::warn!(target: "bruit::tasks", node, event = "schedule-warning", "schedule-warning: {text}");
+    }
+}
+
 /// Defines a driver's `Run` and `Bruit::schedules`. With `@holder`, it defines the shared methods of a `Holder`
 /// whose field `lock` is a `Singleton`.
 #[doc(hidden)]
@@ -16,6 +26,15 @@ macro_rules! schedule_items {
 
         fn is_held(&self) -> bool {
             self.lock.token().is_some()
+        }
+
+        fn is_stopping(&self) -> bool {
+            let singleton = self.lock.inner.singleton();
+            singleton.is_finished(&singleton.shared().lock())
+        }
+
+        fn warn(&self, text: &str) {
+            self.lock.inner.singleton().shared().warn_of_schedule(text);
         }
 
         fn log(&self, event: &str, text: &str) {
@@ -54,7 +73,8 @@ macro_rules! schedule_items {
                 self.occurrence.since
             }
 
-            /// Returns the number of this attempt, from 1.
+            /// Returns the number of this start of the run, from 1. Graceful stops can take it beyond the
+            /// schedule's attempts, and a manual run begins with 1 again.
             #[must_use]
             pub const fn attempt(&self) -> u32 {
                 self.occurrence.attempt

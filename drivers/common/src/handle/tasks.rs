@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::error::Error;
 
-use crate::base::text::harmless;
+use crate::base::text::{harmless, panic_message};
 use crate::error::with_sources;
 use crate::handle::shared::{Shared, WakeUp};
 
@@ -56,9 +56,4 @@ impl TaskEnd {
         tracing::warn!(target: "bruit::tasks", node, event, "{event}: {text}");
         has_failed
     }
-}
-
-fn panic_message(payload: &(dyn Any + Send)) -> &str {
-    let text = payload.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| payload.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }

@@ -30,7 +30,8 @@ pub struct Metrics {
     /// The active health warnings.
     #[serde(default, rename = "concerns")]
     pub warnings: Vec<HealthWarning>,
-    /// The schedules whose locks this member holds, as they were before any current run.
+    /// The schedules whose locks this member holds, and on the leader all stored ones. They can be 15 s old,
+    /// or from before the current run. `success_due` is 0 if a record is blocked or unreadable.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<ScheduleStatus>,
 }

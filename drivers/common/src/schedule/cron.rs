@@ -10,12 +10,31 @@ use super::record::Seconds;
 const NICKNAMES: [&str; 7] =
     ["@hourly", "@daily", "@midnight", "@weekly", "@monthly", "@yearly", "@annually"];
 
+/// A field of an expression.
+struct Field {
+    name: &'static str,
+    range: &'static str,
+    /// The number of distinct values. A greater step selects only the first.
+    values: u32,
+}
+
+const FIELDS: [Field; 5] = [
+    Field { name: "minute", range: "0 to 59", values: 60 },
+    Field { name: "hour", range: "0 to 23", values: 24 },
+    Field { name: "day", range: "1 to 31", values: 31 },
+    Field { name: "month", range: "1 to 12, or jan to dec", values: 12 },
+    Field { name: "weekday", range: "0 to 7, or sun to sat", values: 7 },
+];
+
 #[derive(Clone, Debug)]
 pub(super) struct Cron {
     pattern: croner::Cron,
     zone: TimeZone,
     /// The expression and the zone, without differences in letter case and spacing.
     pub(super) text: String,
+    pub(super) warnings: Vec<String>,
+    /// Whether the rule is due in every hour, so that it is an interval, and names no local time.
+    is_hourly: bool,
 }
 
 impl Cron {
@@ -25,17 +44,22 @@ impl Cron {
         let fields: Vec<&str> = lowercase.split_whitespace().collect();
         let normalised = fields.join(" ");
         let parser = parser_for(&fields).map_err(|reason| invalid(&reason))?;
-        let pattern = parser.parse(&normalised).map_err(|error| invalid(&error.to_string()))?;
+        let pattern = parser.parse(&normalised).map_err(|error| {
+            invalid(&invalid_field(&parser, &fields).unwrap_or_else(|| error.to_string()))
+        })?;
 
         let zone = TimeZone::get(time_zone.trim()).unwrap_or_else(|_| TimeZone::unknown());
-        let Some(zone_name) = zone.iana_name() else {
-            return Err(format!(
-                "unknown time zone {}: use a name such as Europe/Berlin or UTC, from the host's tzdata",
-                quoted(time_zone)
-            ));
-        };
+        let zone_name = zone.iana_name().ok_or_else(|| unknown_zone(time_zone))?;
 
-        let cron = Self { text: format!("{normalised} {zone_name}"), pattern, zone };
+        let mut warnings = oversized_steps(&fields);
+        if zone_name == "localtime" {
+            warnings.push(
+                "the time zone localtime can differ between hosts; use a name such as Europe/Berlin".into(),
+            );
+        }
+
+        let is_hourly = matches!(fields[..], ["@hourly"] | [_, "*" | "*/1" | "0-23", ..]);
+        let cron = Self { text: format!("{normalised} {zone_name}"), pattern, zone, warnings, is_hourly };
         if cron.after(0).is_none() {
             return Err(invalid("this date never comes"));
         }
@@ -47,6 +71,47 @@ impl Cron {
         let next = self.pattern.find_next_occurrence(&start, false).ok()?;
         next.timestamp().as_second().try_into().ok()
     }
+
+    pub(super) fn offset_at(&self, time: Seconds) -> Option<i32> {
+        let time = Timestamp::from_second(time.try_into().ok()?).ok()?;
+        (!self.is_hourly).then(|| self.zone.to_offset(time).seconds())
+    }
+}
+
+fn unknown_zone(name: &str) -> String {
+    let remedy = if jiff::tz::db().is_definitively_empty() {
+        "this host has no time zone database; install tzdata, or use UTC"
+    } else {
+        "use a name such as Europe/Berlin or UTC, from the host's tzdata"
+    };
+    format!("unknown time zone {}: {remedy}", quoted(name))
+}
+
+/// Describes the first field that is invalid by itself. The parser's own errors name no field.
+fn invalid_field(parser: &CronParser, fields: &[&str]) -> Option<String> {
+    let index = (0..fields.len()).find(|index| {
+        let mut alone = ["*"; FIELDS.len()];
+        alone[*index] = fields[*index];
+        parser.parse(&alone.join(" ")).is_err()
+    })?;
+
+    let Field { name, range, .. } = FIELDS[index];
+    Some(format!(
+        "the {name} field is {}; use {range}, with ascending ranges and positive steps",
+        quoted(fields[index])
+    ))
+}
+
+fn oversized_steps(fields: &[&str]) -> Vec<String> {
+    let warning = |(text, Field { name, range, values }): (&&str, Field)| {
+        let mut steps = text.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok());
+        let step = steps.find(|step| *step > values)?;
+        Some(format!(
+            "the step {step} exceeds the {name} field ({range}), so it selects only the first value; for a period, \
+             use --every or `Schedule::every`"
+        ))
+    };
+    fields.iter().zip(FIELDS).filter_map(warning).collect()
 }
 
 /// Returns a parser that reads these fields as a cron daemon does.

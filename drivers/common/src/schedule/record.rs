@@ -8,6 +8,8 @@ use serde_json::{Map, Value};
 
 /// The key of a schedule's register is this prefix, followed by the schedule's name.
 pub const KEY_PREFIX: &str = "bruit.schedule/";
+/// The same for the register of a [`RunRequest`].
+pub const REQUEST_PREFIX: &str = "bruit.run-now/";
 pub(super) const FORMAT: u32 = 1;
 const ERROR_BYTES_MAX: usize = 200;
 
@@ -15,6 +17,9 @@ const ERROR_BYTES_MAX: usize = 200;
 pub(super) type Seconds = u64;
 /// A time in the year 9999, which every platform can represent and print.
 pub(super) const NEVER: Seconds = 253_400_000_000;
+
+/// How far a clock may be behind the latest write. Beyond that, one of the two clocks is wrong.
+pub(super) const CLOCK_TOLERANCE: Seconds = 300;
 
 pub(super) fn system_time(time: Seconds) -> SystemTime {
     UNIX_EPOCH + Duration::from_secs(time.min(NEVER))
@@ -40,6 +45,35 @@ pub enum RunState {
     Unreadable,
 }
 
+/// An operator's request to repeat the latest run. It has its own register, because a holder overwrites the
+/// record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RunRequest {
+    /// One more than the number of the last request that a holder has taken.
+    number: u32,
+    /// The record's next due time. Its run ends the request, so that a forgotten one does no harm.
+    pub(super) next: Seconds,
+}
+
+impl RunRequest {
+    /// Creates the next request for a stored record. Concurrent requests are equal, and share one run.
+    ///
+    /// # Errors
+    /// The record is unreadable.
+    pub fn new(record: &[u8]) -> Result<Self, String> {
+        Record::decode(record).map(|record| record.next_request())
+    }
+}
+
+/// The offset from UTC that a holder's time zone database gives for a due time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ZoneOffset {
+    /// The due time. Release 0.1.6 advances `next` without updating this.
+    pub(super) at: Seconds,
+    pub(super) seconds: i32,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) format: u32,
@@ -58,12 +92,35 @@ pub(super) struct Record {
     pub(super) state: RunState,
     pub(super) member: String,
     pub(super) error: String,
+    /// The graceful stops of the latest run, each of which has given its attempt back.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) stops: u32,
+    /// The offset with which `next` was computed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) offset: Option<ZoneOffset>,
+    /// The last request that a holder has taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) request: Option<RunRequest>,
     /// The fields of later releases, which a holder must keep.
     #[serde(flatten)]
     pub(super) unknown: Map<String, Value>,
 }
 
+const fn is_zero(count: &u32) -> bool {
+    *count == 0
+}
+
 impl Record {
+    /// Returns the only request that a holder would take now.
+    pub(super) fn next_request(&self) -> RunRequest {
+        RunRequest { number: self.request.map_or(1, |last| last.number.wrapping_add(1)), next: self.next }
+    }
+
+    /// Returns whether an operator has requested the latest run.
+    pub(super) fn is_requested(&self) -> bool {
+        self.request.is_some_and(|request| request.next == self.next)
+    }
+
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
         let damaged =
             |error| format!("unreadable schedule record ({error}); delete its register to reset it");
@@ -114,17 +171,46 @@ pub struct ScheduleStatus {
     pub member: String,
     /// The first 200 bytes of that attempt's error, or an empty string.
     pub error: String,
+    /// The time of the latest write, by the writer's clock.
+    #[serde(default)]
+    pub written: u64,
 }
 
 impl ScheduleStatus {
+    /// Returns whether the record was written so far in the future of `now` that no run starts. If the
+    /// writer's clock was wrong, delete the register.
+    #[must_use]
+    pub fn is_blocked(&self, now: SystemTime) -> bool {
+        now < system_time(self.written.saturating_sub(CLOCK_TOLERANCE))
+    }
+
+    /// Returns whether a job has started, and has recorded neither a result nor a graceful stop.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.state == RunState::Running && self.error.is_empty()
+    }
+
     /// Reads a register. Returns `None` if the key does not belong to a schedule.
     #[doc(hidden)]
     #[must_use]
     pub fn read(key: &str, value: &[u8]) -> Option<Self> {
         let name = key.strip_prefix(KEY_PREFIX)?.to_owned();
         let unreadable = |error| Record { state: RunState::Unreadable, error, ..Record::default() };
-        let Record { rule, next, last_success, success_due, due, attempt, state, member, error, .. } =
-            Record::decode(value).unwrap_or_else(unreadable);
-        Some(Self { name, rule, next, last_success, success_due, due, attempt, state, member, error })
+        let Record {
+            rule, next, last_success, success_due, due, attempt, state, member, error, written, ..
+        } = Record::decode(value).unwrap_or_else(unreadable);
+        Some(Self {
+            name,
+            rule,
+            next,
+            last_success,
+            success_due,
+            due,
+            attempt,
+            state,
+            member,
+            error,
+            written,
+        })
     }
 }

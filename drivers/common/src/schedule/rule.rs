@@ -8,7 +8,7 @@ use bruit_core::limits::KEY_BYTES_MAX;
 
 #[cfg(feature = "cron")]
 use super::cron::Cron;
-use super::record::{KEY_PREFIX, NEVER, Seconds, system_time};
+use super::record::{KEY_PREFIX, NEVER, Seconds, ZoneOffset, system_time};
 use crate::base::text::shortened;
 
 const DEFAULT_ATTEMPTS: u32 = 3;
@@ -75,7 +75,8 @@ impl Schedule {
         Ok(Self { name, rule, attempts: DEFAULT_ATTEMPTS, start_within: Seconds::MAX })
     }
 
-    /// Sets how often the job may start for one due time; 3 by default. **1 means at most once.**
+    /// Sets how often the job may start for one due time; 3 by default. **1 means at most once.** With a
+    /// higher number, up to 20 graceful stops of a run use no attempt, so that a deployment loses no run.
     ///
     /// # Panics
     ///
@@ -99,6 +100,27 @@ impl Schedule {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Returns the parts of the rule that are valid, but probably do not mean what was intended.
+    /// `spawn_schedule` logs them.
+    #[must_use]
+    pub fn warnings(&self) -> &[String] {
+        match &self.rule {
+            Rule::Every(_) => &[],
+            #[cfg(feature = "cron")]
+            Rule::Cron(cron) => &cron.warnings,
+        }
+    }
+
+    /// Returns the offset of the time zone at a due time, if the rule names particular hours.
+    pub(super) fn offset_at(&self, at: Seconds) -> Option<ZoneOffset> {
+        let seconds = match &self.rule {
+            Rule::Every(_) => None,
+            #[cfg(feature = "cron")]
+            Rule::Cron(cron) => cron.offset_at(at),
+        };
+        seconds.map(|seconds| ZoneOffset { at, seconds })
     }
 
     /// Returns the first due time after `time`.

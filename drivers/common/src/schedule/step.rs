@@ -1,12 +1,12 @@
 //! Decides what the holder of a schedule does next, from the stored record and its wall clock.
 
-use super::record::{FORMAT, Record, RunState, Seconds};
+use super::record::{CLOCK_TOLERANCE, FORMAT, Record, RunRequest, RunState, Seconds};
 use super::rule::Schedule;
 
 /// A failed run is retried after this delay, multiplied by the attempts that it has used.
 const RETRY_DELAY: Seconds = 10;
-/// How far a holder's clock may be behind the latest write. Beyond that, another member should take over.
-const CLOCK_TOLERANCE: Seconds = 300;
+/// The graceful stops of one run that use no attempt. The limit ends a job that causes such stops itself.
+const STOPS_MAX: u32 = 20;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -25,7 +25,7 @@ pub(super) fn step(schedule: &Schedule, stored: Option<&Record>, now: Seconds) -
     let Some(old) = stored else {
         // A new schedule has no past.
         let next = schedule.after(now);
-        let empty = Record { format: FORMAT, ..Record::default() };
+        let empty = Record { format: FORMAT, offset: schedule.offset_at(next), ..Record::default() };
         return Step::Store(Record { rule, next, success_due: next, written: now, ..empty });
     };
     if now + CLOCK_TOLERANCE < old.written {
@@ -37,26 +37,76 @@ pub(super) fn step(schedule: &Schedule, stored: Option<&Record>, now: Seconds) -
     if old.next <= now {
         // Missed runs coalesce. A changed rule has no past, but a run that was owed stays owed.
         let due = if has_new_rule { old.next } else { schedule.latest(old.next, now) };
-        let new = Record { next: schedule.after(now), due: Some(due), attempt: 0, ..new };
+        let next =
+            schedule.after(if has_new_rule { now } else { now.max(next_in_local_zone(schedule, old)) });
+        let new =
+            Record { next, offset: schedule.offset_at(next), due: Some(due), attempt: 0, stops: 0, ..new };
         if schedule.is_too_late(due, now) {
             let state = RunState::Skipped;
             return Step::Skip(Record { state, member: String::new(), error: String::new(), ..new });
         }
-        return claim(new);
+        return Step::Run(claim(new));
     }
 
     if has_new_rule {
         let next = schedule.after(new.written);
         let success_due = if old.success_due == old.next { next } else { old.success_due };
-        return Step::Store(Record { next, success_due, ..new });
+        return Step::Store(Record { next, offset: schedule.offset_at(next), success_due, ..new });
     }
     retry(schedule, old, new, now)
+}
+
+/// Returns when this host's zone database reaches the local time of the stored `next`. The writer's database
+/// may have reached it earlier, and the run must not repeat.
+fn next_in_local_zone(schedule: &Schedule, record: &Record) -> Seconds {
+    let stored = record.offset.filter(|offset| offset.at == record.next);
+    stored.zip(schedule.offset_at(record.next)).map_or(record.next, |(stored, local)| {
+        record.next.saturating_add_signed(i64::from(stored.seconds) - i64::from(local.seconds))
+    })
+}
+
+/// Returns whether the record's writer has computed other due times from the same rule.
+pub(super) fn has_other_zone_data(schedule: &Schedule, record: &Record) -> bool {
+    let is_due_here = || schedule.after(record.next.saturating_sub(1)) == record.next;
+    record.rule == schedule.rule_text()
+        && (next_in_local_zone(schedule, record) != record.next || !is_due_here())
+}
+
+/// Returns the claim for an operator's request, unless the request is outdated. The run keeps its due time,
+/// which may be its idempotency key, and gets all its attempts again.
+pub(super) fn requested_claim(old: &Record, request: RunRequest, now: Seconds) -> Option<Record> {
+    let due = old.due.unwrap_or(now);
+    if request != old.next_request() || !(due..old.next).contains(&now) {
+        return None;
+    }
+
+    let written = now.max(old.written);
+    Some(claim(Record {
+        due: Some(due),
+        attempt: 0,
+        stops: 0,
+        request: Some(request),
+        written,
+        ..old.clone()
+    }))
+}
+
+/// Returns the record that gives back the attempt of a gracefully stopped job, if that is allowed. It stays
+/// `Running`, so that the next holder retries without a delay, even in release 0.1.6.
+pub(super) fn after_stop(schedule: &Schedule, claim: &Record) -> Option<Record> {
+    (schedule.attempts > 1 && claim.stops < STOPS_MAX).then(|| Record {
+        attempt: claim.attempt - 1,
+        stops: claim.stops + 1,
+        error: "interrupted by a graceful stop".to_owned(),
+        ..claim.clone()
+    })
 }
 
 /// Decides whether the latest run starts again, while no later one is due.
 fn retry(schedule: &Schedule, old: &Record, new: Record, now: Seconds) -> Step {
     let due = old.due.unwrap_or_default();
-    let may_retry = old.attempt < schedule.attempts && !schedule.is_too_late(due, now);
+    let may_retry =
+        old.attempt < schedule.attempts && (old.is_requested() || !schedule.is_too_late(due, now));
 
     // A holder reads `Running` only if an earlier attempt was interrupted.
     let retry_at = match (old.state, may_retry) {
@@ -67,14 +117,9 @@ fn retry(schedule: &Schedule, old: &Record, new: Record, now: Seconds) -> Step {
         (RunState::Failed, true) => old.written + RETRY_DELAY * Seconds::from(old.attempt),
         _ => return Step::WaitUntil(old.next),
     };
-    if now < retry_at { Step::WaitUntil(retry_at.min(old.next)) } else { claim(new) }
+    if now < retry_at { Step::WaitUntil(retry_at.min(old.next)) } else { Step::Run(claim(new)) }
 }
 
-fn claim(record: Record) -> Step {
-    Step::Run(Record {
-        attempt: record.attempt + 1,
-        state: RunState::Running,
-        error: String::new(),
-        ..record
-    })
+fn claim(record: Record) -> Record {
+    Record { attempt: record.attempt + 1, state: RunState::Running, error: String::new(), ..record }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bruit_core::registers::RegisterRequest;
 
 use super::record::{Record, Seconds};
-use super::step::{Step, step};
+use super::step::{Step, after_stop, requested_claim, step};
 use super::*;
 
 #[cfg(feature = "cron")]
@@ -104,6 +104,8 @@ fn an_unreadable_record_is_listed_with_its_remedy() {
 fn the_largest_record_fits_into_a_register() {
     let key = format!("{KEY_PREFIX}{}", "x".repeat(240));
     let record = Record::decode(FORMAT_1.as_bytes()).expect("valid");
+    let offset = Some(record::ZoneOffset { at: record.next, seconds: -43_200 });
+    let record = Record { stops: 20, offset, request: Some(record.next_request()), ..record };
     let record =
         Record { rule: "1".repeat(200), member: "\"".repeat(255), error: "\0é".repeat(999), ..record };
     assert_eq!(RegisterRequest::put(&key, record.encode(&key)).validate(), Ok(()));
@@ -113,6 +115,19 @@ fn the_largest_record_fits_into_a_register() {
 struct SlowHolder {
     now: AtomicU64,
     value: Mutex<Vec<u8>>,
+    /// By how much the clock jumps during each sleep.
+    clock_step: Seconds,
+    job: fn(),
+}
+
+impl SlowHolder {
+    fn before_midnight() -> Self {
+        Self { now: (MIDNIGHT - 3).into(), value: created().encode("key").into(), clock_step: 0, job: || {} }
+    }
+
+    fn record(&self) -> Record {
+        Record::decode(&self.value.lock().expect("not poisoned")).expect("valid")
+    }
 }
 
 impl Holder for SlowHolder {
@@ -131,7 +146,7 @@ impl Holder for SlowHolder {
     fn log(&self, _: &str, _: &str) {}
 
     async fn sleep(&self, time: Duration) {
-        self.now.fetch_add(time.as_secs(), Relaxed);
+        self.now.fetch_add(time.as_secs() + self.clock_step, Relaxed);
     }
 
     async fn read(&self, _: &str) -> Result<Option<Vec<u8>>, RequestFailure> {
@@ -145,6 +160,7 @@ impl Holder for SlowHolder {
     }
 
     async fn run(&self, _: Occurrence) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        (self.job)();
         Ok(())
     }
 }
@@ -152,11 +168,67 @@ impl Holder for SlowHolder {
 #[test]
 fn a_claim_that_outlasts_the_window_is_given_back() {
     for (window, expected) in [(4, (RunState::Skipped, 0)), (5, (RunState::Succeeded, 1))] {
-        let holder = SlowHolder { now: (MIDNIGHT - 3).into(), value: created().encode("key").into() };
+        let holder = SlowHolder::before_midnight();
         run_next_blocking(&every(DAY).start_within(Duration::from_secs(window)), &holder)
             .expect("no failure");
 
-        let record = Record::decode(&holder.value.lock().expect("not poisoned")).expect("valid");
+        let record = holder.record();
         assert_eq!((record.state, record.attempt), expected);
+    }
+}
+
+#[test]
+fn graceful_stops_use_no_attempt_up_to_their_own_limit() {
+    for (attempts, expected) in [(1, 1), (3, 23)] {
+        let schedule = every(DAY).attempts(attempts);
+        let mut record = created();
+        let mut starts = 0;
+        while let Step::Run(claim) = step(&schedule, Some(&record), MIDNIGHT) {
+            starts += 1;
+            record = after_stop(&schedule, &claim).unwrap_or(claim);
+        }
+        assert_eq!(starts, expected);
+    }
+}
+
+#[test]
+fn a_request_repeats_the_latest_run_once_and_ends_with_the_next_run() {
+    let schedule = every(DAY).start_within(Duration::from_secs(5));
+    let failed = Record { state: RunState::Failed, attempt: 3, ..claimed(&schedule, &created(), MIDNIGHT) };
+    let request = failed.next_request();
+
+    let claim = requested_claim(&failed, request, MIDNIGHT + HOUR).expect("the request is current");
+    assert_eq!((claim.due, claim.attempt, claim.next), (failed.due, 1, failed.next));
+    assert_eq!(claimed(&schedule, &claim, MIDNIGHT + HOUR).attempt, 2);
+
+    assert_eq!(requested_claim(&claim, request, MIDNIGHT + HOUR), None);
+    assert_eq!(requested_claim(&claimed(&schedule, &failed, MIDNIGHT + DAY), request, MIDNIGHT + DAY), None);
+}
+
+#[test]
+fn a_panic_is_recorded_as_a_failure() {
+    let holder = SlowHolder { job: || panic!("no database"), ..SlowHolder::before_midnight() };
+    assert!(run_next_blocking(&every(DAY), &holder).is_err());
+    assert_eq!((holder.record().state, &*holder.record().error), (RunState::Failed, "panicked: no database"));
+}
+
+#[test]
+fn a_holder_whose_clock_jumps_ahead_claims_no_run() {
+    let holder = SlowHolder { now: NOON.into(), clock_step: 12 * HOUR, ..SlowHolder::before_midnight() };
+    assert!(run_next_blocking(&every(DAY), &holder).is_err());
+    assert_eq!(holder.record(), created());
+}
+
+#[cfg(feature = "cron")]
+#[test]
+fn a_local_time_runs_once_although_the_writer_had_other_zone_data() {
+    for (expression, next) in [("0 0 * * *", MIDNIGHT + DAY), ("0 * * * *", MIDNIGHT)] {
+        let schedule = Schedule::cron("job", expression, "UTC").expect("valid");
+        let early = MIDNIGHT - HOUR;
+        let offset = Some(record::ZoneOffset { at: early, seconds: 3_600 });
+        let stored = Record { rule: schedule.rule_text(), next: early, offset, ..created() };
+
+        assert_eq!(claimed(&schedule, &stored, early).next, next);
+        assert_eq!(step::has_other_zone_data(&schedule, &stored), next != MIDNIGHT);
     }
 }

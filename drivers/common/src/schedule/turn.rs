@@ -1,87 +1,34 @@
 //! The work of the member that holds a schedule's lock: wait, claim, run, and record the result.
 
-use std::error::Error;
-use std::pin::pin;
-use std::task::{Context, Poll, Waker};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use bruit_core::Rejected;
-use bruit_core::registers::RegisterError as ErrorKind;
 use bruit_core::text::quoted;
 
-use super::record::{KEY_PREFIX, Record, RunState, Seconds, system_time};
+use super::holder::{Holder, Occurrence, RequestFailure, TurnResult};
+use super::job;
+use super::record::{CLOCK_TOLERANCE, KEY_PREFIX, REQUEST_PREFIX, Record, RunState, Seconds, system_time};
 use super::rule::Schedule;
-use super::step::{Step, step};
+use super::step::{Step, after_stop, has_other_zone_data, requested_claim, step};
 use crate::base::text::span;
-use crate::error::register::RegisterError;
 
 /// How often a waiting holder reads the wall clock, which can be set at any time.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 /// After this many readings of the clock it reads the record again, which an operator may have deleted.
 const READINGS_PER_RECORD: u32 = 60;
+/// After this many readings it looks for an operator's request, which costs one read of a register.
+const READINGS_PER_REQUEST: u32 = 3;
 const REQUEST_DELAY_INITIAL: Duration = Duration::from_millis(50);
 const REQUEST_DELAY_MAX: Duration = Duration::from_secs(2);
-
-type TurnResult<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
-
-/// The holder of a schedule's lock. Its register requests must be fenced with the lock's token.
-pub trait Holder: Sync {
-    /// Returns the member's name.
-    fn member(&self) -> String;
-    /// Returns the wall clock, as the time since 1970.
-    fn wall_clock(&self) -> Duration;
-    /// Returns whether a job may still start.
-    fn is_held(&self) -> bool;
-    /// Logs an event.
-    fn log(&self, event: &str, text: &str);
-    /// Sleeps for this time, or until the turn has ended.
-    fn sleep(&self, time: Duration) -> impl Future<Output = ()> + Send;
-    /// Reads a register.
-    fn read(&self, key: &str) -> impl Future<Output = Result<Option<Vec<u8>>, RequestFailure>> + Send;
-    /// Writes a register.
-    fn write(&self, key: &str, value: &[u8]) -> impl Future<Output = Result<(), RequestFailure>> + Send;
-    /// Runs the job.
-    fn run(&self, occurrence: Occurrence) -> impl Future<Output = TurnResult> + Send;
-}
-
-/// The failure of a holder's register request.
-#[derive(Debug)]
-#[non_exhaustive]
-pub enum RequestFailure {
-    /// The same request may succeed later.
-    Transient(String),
-    /// The turn cannot continue.
-    Fatal(String),
-}
-
-impl From<RegisterError> for RequestFailure {
-    fn from(error: RegisterError) -> Self {
-        let is_transient = matches!(
-            error.kind(),
-            ErrorKind::Unavailable(_) | ErrorKind::Unknown | ErrorKind::Rejected(Rejected::TooMany { .. })
-        );
-        if is_transient { Self::Transient(error.to_string()) } else { Self::Fatal(error.to_string()) }
-    }
-}
-
-/// What a job knows about its run.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct Occurrence {
-    /// The due time.
-    pub due: SystemTime,
-    /// The due time of the latest recorded success.
-    pub since: Option<SystemTime>,
-    /// The number of this attempt, from 1.
-    pub attempt: u32,
-}
 
 /// Waits for the next run, runs it and records its result. Returns early if the turn ends.
 ///
 /// # Errors
 /// The job has failed, or this holder cannot continue. The caller should pass the lock on.
 pub async fn run_next(schedule: &Schedule, holder: &impl Holder) -> TurnResult {
-    Turn { schedule, holder, key: format!("{KEY_PREFIX}{}", schedule.name()) }.run_next().await
+    let turn = Turn::new(schedule, holder);
+    let Some(claim) = turn.claim_next().await? else { return Ok(()) };
+    let result = job::run(holder, turn.announce(&claim), turn.record_stop(&claim)).await;
+    turn.record_result(claim, result).await
 }
 
 /// Calls [`run_next`] for a holder whose futures block the thread.
@@ -89,11 +36,10 @@ pub async fn run_next(schedule: &Schedule, holder: &impl Holder) -> TurnResult {
 /// # Errors
 /// Fails like [`run_next`].
 pub fn run_next_blocking(schedule: &Schedule, holder: &impl Holder) -> TurnResult {
-    let Poll::Ready(result) = pin!(run_next(schedule, holder)).poll(&mut Context::from_waker(Waker::noop()))
-    else {
-        unreachable!("the futures of a blocking holder complete in their first poll");
-    };
-    result
+    let turn = Turn::new(schedule, holder);
+    let Some(claim) = job::complete(turn.claim_next())? else { return Ok(()) };
+    let result = job::run_blocking(holder, turn.announce(&claim), turn.record_stop(&claim));
+    job::complete(turn.record_result(claim, result))
 }
 
 struct Turn<'a, H> {
@@ -102,58 +48,92 @@ struct Turn<'a, H> {
     key: String,
 }
 
-impl<H: Holder> Turn<'_, H> {
-    async fn run_next(&self) -> TurnResult {
+impl<'a, H: Holder> Turn<'a, H> {
+    fn new(schedule: &'a Schedule, holder: &'a H) -> Self {
+        Self { schedule, holder, key: format!("{KEY_PREFIX}{}", schedule.name()) }
+    }
+
+    /// Waits for the next run, and returns its stored claim. Returns `None` if the turn ends first.
+    async fn claim_next(&self) -> TurnResult<Option<Record>> {
+        let mut has_warned = false;
         while self.holder.is_held() {
             let bytes = self.repeat(|| self.holder.read(&self.key)).await?;
             let stored = bytes.as_deref().map(Record::decode).transpose()?;
+            if !has_warned && stored.as_ref().is_some_and(|record| has_other_zone_data(self.schedule, record))
+            {
+                has_warned = true;
+                self.holder.warn(&format!(
+                    "time zone data differ: another host has computed other due times for {}; update tzdata on all hosts",
+                    quoted(self.schedule.name())
+                ));
+            }
 
-            match step(self.schedule, stored.as_ref(), self.now()) {
-                Step::WaitUntil(time) => self.wait_until(time).await,
-                Step::Store(record) => self.store(record).await?,
-                Step::Skip(record) => {
-                    self.log("schedule-skipped", &record, "is too late to start");
-                    self.store(record).await?;
-                }
-                Step::Run(claim) => {
-                    let claim = Record { member: self.holder.member(), ..claim };
-                    self.store(claim.clone()).await?;
-                    if self.may_start(&claim) {
-                        return self.run(claim).await;
-                    }
+            let Some(claim) = self.advance(stored.as_ref()).await? else { continue };
+            let claim = Record { member: self.holder.member(), ..claim };
+            self.store(claim.clone()).await?;
+            if self.may_start(&claim) {
+                return Ok(Some(claim));
+            }
 
-                    // The claim can take seconds. An attempt that must not start any more is given back.
-                    self.store(stored.expect("only a stored schedule is due")).await?;
-                }
-                Step::ClockBehind(by) => {
-                    let text = format!(
-                        "wall clock behind: the schedule's record was written {} in this host's future; correct \
-                         this clock, or delete the register {} if the writer's clock was wrong",
-                        span(Duration::from_secs(by)),
-                        quoted(&self.key)
-                    );
-                    return Err(text.into());
-                }
+            // The claim can take seconds. An attempt that must not start any more is given back.
+            self.store(stored.expect("only a stored schedule is due")).await?;
+        }
+        Ok(None)
+    }
+
+    /// Performs one step, and returns the claim if a run should start.
+    async fn advance(&self, stored: Option<&Record>) -> TurnResult<Option<Record>> {
+        match step(self.schedule, stored, self.now()) {
+            Step::Run(claim) => Ok(Some(claim)),
+            Step::WaitUntil(time) => {
+                self.wait_until(time, stored.expect("only a stored schedule waits")).await
+            }
+            Step::Store(record) => self.store(record).await.map(|()| None),
+            Step::Skip(record) => {
+                self.log("schedule-skipped", &record, "is too late to start");
+                self.store(record).await.map(|()| None)
+            }
+            Step::ClockBehind(by) => {
+                let text = format!(
+                    "wall clock behind: the schedule's record was written {} in this host's future; correct this \
+                     clock, or delete the register {} if the writer's clock was wrong",
+                    span(Duration::from_secs(by)),
+                    quoted(&self.key)
+                );
+                Err(text.into())
             }
         }
-        Ok(())
     }
 
     fn may_start(&self, claim: &Record) -> bool {
         let now = self.now();
-        claim.due.is_some_and(|due| due <= now && !self.schedule.is_too_late(due, now))
-            && self.holder.is_held()
+        let is_in_time = |due| due <= now && (claim.is_requested() || !self.schedule.is_too_late(due, now));
+        claim.due.is_some_and(is_in_time) && self.holder.is_held()
     }
 
-    async fn run(&self, mut record: Record) -> TurnResult {
-        self.log("schedule-started", &record, &format!("starts its attempt {}", record.attempt));
-        let occurrence = Occurrence {
-            due: system_time(record.due.unwrap_or_default()),
-            since: record.last_success.map(system_time),
-            attempt: record.attempt,
-        };
-        let result = self.holder.run(occurrence).await;
+    /// Logs the start of a run, and returns what its job may know.
+    fn announce(&self, claim: &Record) -> Occurrence {
+        // The number rises after a graceful stop too, because the job may have left partial work.
+        let attempt = claim.attempt.saturating_add(claim.stops);
+        self.log("schedule-started", claim, &format!("starts its attempt {attempt}"));
+        Occurrence {
+            due: system_time(claim.due.unwrap_or_default()),
+            since: claim.last_success.map(system_time),
+            attempt,
+        }
+    }
 
+    /// Gives the attempt back after a graceful stop. If that write fails, the stop counts like a crash.
+    async fn record_stop(&self, claim: &Record) {
+        if self.holder.is_stopping()
+            && let Some(record) = after_stop(self.schedule, claim)
+            && self.store(record).await.is_ok()
+        {
+            self.log("schedule-stopped", claim, "is being stopped, which uses no attempt");
+        }
+    }
+
+    async fn record_result(&self, mut record: Record, result: TurnResult) -> TurnResult {
         match &result {
             Ok(()) => {
                 record.state = RunState::Succeeded;
@@ -174,14 +154,52 @@ impl<H: Holder> Turn<'_, H> {
         result
     }
 
-    async fn wait_until(&self, time: Seconds) {
-        for _ in 0..READINGS_PER_RECORD {
-            let remaining = Duration::from_secs(time).saturating_sub(self.holder.wall_clock());
+    /// Waits for a time, but at most until the record should be read again. Returns a claim if an operator
+    /// requests a run.
+    async fn wait_until(&self, time: Seconds, record: &Record) -> TurnResult<Option<Record>> {
+        let mut clock = self.holder.wall_clock();
+        for reading in 1..=READINGS_PER_RECORD {
+            let remaining = Duration::from_secs(time).saturating_sub(clock);
             if remaining.is_zero() || !self.holder.is_held() {
-                return;
+                break;
             }
             self.holder.sleep(remaining.min(CLOCK_INTERVAL)).await;
+
+            // The read must not delay a run that is about to start.
+            if reading % READINGS_PER_REQUEST == 1
+                && remaining > CLOCK_INTERVAL * 2
+                && let Some(claim) = self.read_request(record).await
+            {
+                return Ok(Some(claim));
+            }
+            clock = self.read_clock_after(clock)?;
         }
+        Ok(None)
+    }
+
+    /// Ends the turn if the wall clock has jumped ahead, because a claim from the future would block the
+    /// schedule.
+    fn read_clock_after(&self, previous: Duration) -> TurnResult<Duration> {
+        let clock = self.holder.wall_clock();
+        let step = clock.saturating_sub(previous);
+        if step.as_secs() > CLOCK_TOLERANCE && self.holder.is_held() {
+            return Err(format!(
+                "wall clock stepped {} forward, so another member should take over",
+                span(step)
+            )
+            .into());
+        }
+        Ok(clock)
+    }
+
+    /// Returns the claim for a pending request. A failed read is simply repeated at the next interval.
+    async fn read_request(&self, record: &Record) -> Option<Record> {
+        if !self.holder.is_held() {
+            return None;
+        }
+
+        let bytes = self.holder.read(&format!("{REQUEST_PREFIX}{}", self.schedule.name())).await.ok()??;
+        requested_claim(record, serde_json::from_slice(&bytes).ok()?, self.now())
     }
 
     async fn store(&self, record: Record) -> TurnResult {

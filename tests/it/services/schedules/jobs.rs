@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bruit::tokio::coordination::ScheduleStatus;
+use bruit::tokio::coordination::{RunState, ScheduleStatus};
 use bruit::tokio::{Schedule, TaskResult};
 use bruit_sim::tokio::Host;
 
 pub(super) const NIGHTLY: &str = "0 3 * * *";
 pub(super) const ZONE: &str = "Europe/Berlin";
+pub(super) const PANIC: &str = "the job has panicked on purpose";
 const STEP: Duration = Duration::from_millis(500);
 
 pub(super) fn seconds(time: SystemTime) -> u64 {
@@ -20,6 +21,11 @@ pub(super) fn seconds(time: SystemTime) -> u64 {
 #[derive(Debug, Default)]
 pub(super) struct History {
     latest_start: (u64, u32),
+    /// The graceful stops of any member, and those before the first start of the latest run.
+    leaves: u32,
+    earlier_leaves: u32,
+    /// The latest record that any member has listed.
+    pub(super) status: Option<ScheduleStatus>,
     token_max: u64,
     violation: Option<String>,
     pub(super) completed: BTreeSet<u64>,
@@ -41,11 +47,30 @@ impl Log {
         histories.iter().find_map(|(name, history)| Some(format!("{name}: {}", history.violation.as_ref()?)))
     }
 
+    pub(super) fn count_leave(&self) {
+        for history in self.0.lock().unwrap().values_mut() {
+            history.leaves += 1;
+        }
+    }
+
+    /// Returns a schedule whose record has moved beyond a due time that no completed job covers, without
+    /// showing it.
+    pub(super) fn silent_loss(&self) -> Option<String> {
+        let histories = self.0.lock().unwrap();
+        histories.values().find_map(|history| {
+            let status = history.status.as_ref()?;
+            let due = status.due?;
+            let is_overdue = status.success_due <= due && status.state != RunState::Succeeded;
+            (!is_overdue && !history.completed.contains(&due)).then(|| format!("{status:?}"))
+        })
+    }
+
     pub(super) fn observe(&self, statuses: Vec<ScheduleStatus>) {
         for status in statuses {
             self.of(&status.name, |history| {
                 history.recorded_success = history.recorded_success.max(status.last_success.unwrap_or(0));
                 history.recorded_attempts = status.attempt;
+                history.status = Some(status.clone());
             });
         }
     }
@@ -69,7 +94,7 @@ pub(super) struct Job {
 }
 
 impl Job {
-    pub(super) fn all(host: &Host, log: &Log) -> [Self; 6] {
+    pub(super) fn all(host: &Host, log: &Log) -> [Self; 8] {
         let every = |name, period| Schedule::every(name, Duration::from_secs(period)).unwrap();
         let nightly = |name| Schedule::cron(name, NIGHTLY, ZONE).unwrap();
         [
@@ -78,6 +103,8 @@ impl Job {
             (every("flaky", 25), 3, Duration::MAX, 6),
             (every("punctual", 10), 3, Duration::from_secs(3), 6),
             (nightly("nightly"), 3, Duration::MAX, 8),
+            (nightly("backup"), 2, Duration::MAX, 80),
+            (nightly("panicking"), 3, Duration::MAX, 1),
             (nightly("once"), 1, Duration::MAX, 8),
         ]
         .map(|(schedule, attempts, window, steps)| {
@@ -101,6 +128,7 @@ impl Job {
             tokio::time::sleep(STEP).await;
         }
 
+        assert!(name != "panicking" || attempt.number > 1, "{PANIC}");
         if name == "flaky" && self.host.random().is_multiple_of(2) {
             return Err("the job has failed".into());
         }
@@ -112,9 +140,14 @@ impl Job {
         let due = seconds(attempt.due);
         let since = attempt.since.map_or(0, seconds);
         let delay = self.host.wall_clock().duration_since(attempt.due).ok();
+        if history.latest_start.0 != due {
+            history.earlier_leaves = history.leaves;
+        }
+
+        let free_stops = if self.attempts > 1 { history.leaves - history.earlier_leaves } else { 0 };
         let rules = [
             (history.latest_start < (due, attempt.number), "an attempt repeats, or the runs go back"),
-            (attempt.number <= self.attempts, "too many attempts"),
+            (attempt.number <= self.attempts + free_stops, "too many attempts"),
             (due > history.recorded_success, "a recorded success runs again"),
             (since >= history.recorded_success, "`since` misses a recorded success"),
             (since == 0 || history.completed.contains(&since), "`since` names a run that did not complete"),

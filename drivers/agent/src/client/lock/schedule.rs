@@ -5,36 +5,46 @@
 mod holder;
 
 use std::ffi::{OsStr, OsString};
-use std::os::fd::{AsFd as _, OwnedFd};
+use std::io::Read as _;
+use std::net::Shutdown;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command};
 use std::time::{Duration, Instant, SystemTime};
 use std::{env, io, iter};
 
 use bruit_driver::Schedule;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use nix::poll::PollTimeout;
 use rustix::fs::{Access, access};
 use rustix::process::{self, Pid, WaitOptions};
-use signal_hook::consts::SIGCHLD;
+use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 
-use super::signals::SignalPipe;
-use super::{EXIT_NOT_FOUND, internal, timer};
+use super::signals::{SignalPipe, not_ignored};
+use super::stderr::warn_if_writable;
+use super::{EXIT_NOT_FOUND, Queueing, internal, timer};
 use crate::base::failure::Failure;
 use crate::base::label::quoted;
 use crate::base::output::warn;
 use crate::cli::{LockArgs, ScheduleArgs, ScheduleRole};
-use crate::client::schedules::local_time;
-use holder::{stop_signals, unix_seconds};
+use crate::client::schedules::{local_time, unix_seconds};
+use holder::Progress;
 
 const RETRY_DELAY_INITIAL: Duration = Duration::from_millis(250);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(8);
 const ANNOUNCED_RUNS: usize = 3;
+/// How every release refuses a TTL outside its range. The connection of a lock carries no error codes.
+const INVALID_TTL: &str = "the lock TTL is";
+/// The exit code of the internal `bruit lock` after that refusal, which no retry can overcome.
+const EXIT_INVALID_TTL: u8 = 78;
 
 pub(crate) fn run(args: &ScheduleArgs, control: Option<PathBuf>) -> Result<(), Failure> {
+    let zone = args.time_zone.as_deref().unwrap_or("UTC");
     let schedule = match args.every {
         Some(period) => Schedule::every(&args.name, period),
-        None => Schedule::cron(&args.name, args.expression.as_deref().unwrap_or_default(), &args.time_zone),
+        None => Schedule::cron(&args.name, args.expression.as_deref().unwrap_or_default(), zone),
     };
     let schedule = schedule.map_err(|error| Failure::Usage(error.to_string()))?;
     let schedule = schedule.attempts(args.attempts).start_within(args.start_within.unwrap_or(Duration::MAX));
@@ -44,7 +54,10 @@ pub(crate) fn run(args: &ScheduleArgs, control: Option<PathBuf>) -> Result<(), F
         Some(ScheduleRole::Lock) => lock(args, control),
         None => {
             require_executable(&args.command[0])?;
-            announce(&schedule, &args.time_zone);
+            if args.every.is_none() && args.time_zone.is_none() {
+                warn_of_ignored_zone();
+            }
+            announce(&schedule, zone);
             repeat_turns()
         }
     }
@@ -65,25 +78,79 @@ fn require_executable(program: &OsStr) -> Result<(), Failure> {
 }
 
 fn announce(schedule: &Schedule, zone: &str) {
+    for warning in schedule.warnings() {
+        warn(&format!("warning: {warning}"));
+    }
+
     let times = iter::successors(Some(SystemTime::now()), |time| Some(schedule.next_after(*time))).skip(1);
     let times: Vec<_> =
         times.take(ANNOUNCED_RUNS).filter_map(|time| local_time(unix_seconds(time), zone)).collect();
     warn(&format!("next runs of {}: {}", quoted(schedule.name()), times.join(", ")));
 }
 
+/// Warns if the expression may be meant in another zone than UTC. A cron daemon would use that zone.
+fn warn_of_ignored_zone() {
+    const HALF_YEAR: Duration = Duration::from_secs(182 * 86_400);
+    let now = Timestamp::now();
+    let is_utc =
+        |zone: TimeZone| [now, now + HALF_YEAR].iter().all(|time| zone.to_offset(*time).seconds() == 0);
+
+    let variable = ["CRON_TZ", "TZ"].into_iter().find_map(|variable| {
+        let value = env::var(variable).ok().filter(|value| !value.is_empty())?;
+        let zone = if variable == "TZ" { TimeZone::try_system() } else { TimeZone::get(&value) };
+        (!zone.is_ok_and(is_utc)).then(|| format!("{variable} is {}", quoted(&value)))
+    });
+    let host = || (!is_utc(TimeZone::system())).then(|| "this host is in another zone".to_owned());
+
+    if let Some(other) = variable.or_else(host) {
+        warn(&format!(
+            "warning: the expression is read as UTC, but {other}; choose the zone with --time-zone"
+        ));
+    }
+}
+
+/// The signals of `bruit schedule`.
+struct Signals {
+    /// SIGTERM, the first of which lets a running job finish.
+    terminate: SignalPipe,
+    /// The signals that stop a job immediately.
+    interrupt: SignalPipe,
+    exits: SignalPipe,
+}
+
+impl Signals {
+    fn new() -> io::Result<Self> {
+        Ok(Self {
+            terminate: SignalPipe::new(not_ignored([SIGTERM]))?,
+            interrupt: SignalPipe::new(not_ignored([SIGHUP, SIGINT]))?,
+            exits: SignalPipe::new([SIGCHLD])?,
+        })
+    }
+
+    fn stops_within(&self, timeout: PollTimeout) -> bool {
+        timer::wait([self.terminate.as_fd(), self.interrupt.as_fd()], timeout)
+    }
+}
+
+enum TurnEnd {
+    /// `bruit lock` has exited with this code, or was killed.
+    Exited(Option<u8>),
+    /// This process was told to stop.
+    Signalled,
+}
+
 /// Competes for the lock again and again, until a signal arrives.
 fn repeat_turns() -> Result<(), Failure> {
-    let stop = stop_signals()?;
-    let exits = SignalPipe::new([SIGCHLD]).map_err(Failure::refused)?;
+    let signals = Signals::new().map_err(Failure::refused)?;
     let mut delay = Duration::ZERO;
     let mut is_first = true;
 
-    while !timer::wait([stop.as_fd()], delay.try_into().unwrap_or(PollTimeout::MAX)) {
+    while !signals.stops_within(delay.try_into().unwrap_or(PollTimeout::MAX)) {
         let started = Instant::now();
-        let code = run_turn(&stop, &exits).map_err(Failure::refused)?;
+        let TurnEnd::Exited(code) = run_turn(&signals).map_err(Failure::refused)? else { break };
 
         // Other failures are retried, because the agent also refuses the lock while it leaves or starts.
-        if is_first && code == Some(Failure::USAGE_EXIT_CODE) {
+        if code == Some(EXIT_INVALID_TTL) || is_first && code == Some(Failure::USAGE_EXIT_CODE) {
             return Err(Failure::Exit(Failure::USAGE_EXIT_CODE, String::new()));
         }
         is_first = false;
@@ -95,8 +162,8 @@ fn repeat_turns() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Runs `bruit lock` once, and returns its exit code.
-fn run_turn(stop: &SignalPipe, exits: &SignalPipe) -> io::Result<Option<u8>> {
+/// Runs `bruit lock` once.
+fn run_turn(signals: &Signals) -> io::Result<TurnEnd> {
     // The holder inherits this socket as its standard input, so each side can detect that the other has exited.
     let (mut socket, inherited) = UnixStream::pair()?;
     let mut child = internal::spawn(move || {
@@ -105,22 +172,54 @@ fn run_turn(stop: &SignalPipe, exits: &SignalPipe) -> io::Result<Option<u8>> {
         Ok(command)
     })?;
 
-    while !timer::wait([stop.as_fd()], PollTimeout::ZERO) {
-        // Wait for any child, because as PID 1 this process also adopts orphans.
-        exits.take();
-        while let Some((pid, status)) = process::wait(WaitOptions::NOHANG)? {
-            if pid == Pid::from_child(&child) {
-                return Ok(status.exit_status().and_then(|code| code.try_into().ok()));
-            }
-        }
-        timer::wait([stop.as_fd(), exits.as_fd()], PollTimeout::NONE);
+    if let exited @ TurnEnd::Exited(_) = wait_for(&child, signals)? {
+        return Ok(exited);
+    }
+    if signals.terminate.take()
+        && forbid_new_job(&socket)
+        && let TurnEnd::Exited(_) = wait_for(&child, signals)?
+    {
+        return Ok(TurnEnd::Signalled);
     }
 
     // Without `bruit lock`, the supervisor stops the job as it does after the loss of the lock.
     child.kill()?;
     child.wait()?;
     io::copy(&mut socket, &mut io::sink())?;
-    Ok(None)
+    Ok(TurnEnd::Signalled)
+}
+
+fn wait_for(child: &Child, signals: &Signals) -> io::Result<TurnEnd> {
+    while !signals.stops_within(PollTimeout::ZERO) {
+        // Wait for any child, because as PID 1 this process also adopts orphans.
+        signals.exits.take();
+        while let Some((pid, status)) = process::wait(WaitOptions::NOHANG)? {
+            if pid == Pid::from_child(child) {
+                return Ok(TurnEnd::Exited(status.exit_status().and_then(|code| code.try_into().ok())));
+            }
+        }
+        timer::wait(
+            [&signals.terminate, &signals.interrupt, &signals.exits].map(AsFd::as_fd),
+            PollTimeout::NONE,
+        );
+    }
+    Ok(TurnEnd::Signalled)
+}
+
+/// Tells the holder to start no job. Returns whether it may already have started one.
+fn forbid_new_job(mut socket: &UnixStream) -> bool {
+    // The holder reports its claim before it checks the socket, so one side always notices the other. Both
+    // calls fail only if the holder has exited.
+    let mut progress = [0; 2];
+    let _ = socket.shutdown(Shutdown::Write);
+    if timer::wait([socket.as_fd()], PollTimeout::ZERO) {
+        let _ = socket.read(&mut progress);
+    }
+
+    if progress.contains(&(Progress::Running as u8)) {
+        warn_if_writable("waiting for the running job to finish; a second SIGTERM stops it");
+    }
+    progress.contains(&(Progress::Writing as u8))
 }
 
 fn lock(args: &ScheduleArgs, control: Option<PathBuf>) -> Result<(), Failure> {
@@ -137,7 +236,12 @@ fn lock(args: &ScheduleArgs, control: Option<PathBuf>) -> Result<(), Failure> {
         ttl: args.ttl,
         command,
     };
-    super::run(&args, control, false)
+    match super::run(&args, Queueing::Standby, control, false) {
+        Err(Failure::Refused(text)) if args.ttl.is_some() && text.contains(INVALID_TTL) => {
+            Err(Failure::Exit(EXIT_INVALID_TTL, format!("{text}; change --ttl")))
+        }
+        result => result,
+    }
 }
 
 /// Returns this process's own command line, for the internal process with this role.

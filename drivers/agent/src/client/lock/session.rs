@@ -74,11 +74,15 @@ impl Session {
         let state = State { control, start_by, ..State::default() };
         let mut result = Self::request(&request, state.clone());
 
-        // Agents before 0.1.6 reject this field. It only speeds up a failover, so omit it.
-        let request = LockRequest { stops_on_close: false, ..request };
-        let refusal = format!("{UNKNOWN_FIELD} `stops_on_close`");
-        if matches!(&result, Err(Failure::Refused(text)) if text.starts_with(&refusal)) {
-            result = Self::request(&request, state.clone());
+        // Agents before 0.1.7 reject the first field, and those before 0.1.6 both. They only improve a
+        // failover.
+        let without_standby = LockRequest { standby: false, ..request };
+        let request = LockRequest { stops_on_close: false, ..without_standby.clone() };
+        for (field, fallback) in [("standby", &without_standby), ("stops_on_close", &request)] {
+            let refusal = format!("{UNKNOWN_FIELD} `{field}`");
+            if matches!(&result, Err(Failure::Refused(text)) if text.starts_with(&refusal)) {
+                result = Self::request(fallback, state.clone());
+            }
         }
         match result {
             Err(Failure::Refused(text)) if text.starts_with(UNKNOWN_FIELD) => {}

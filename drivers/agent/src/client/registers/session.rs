@@ -8,6 +8,7 @@ use crate::base::failure::Failure;
 use crate::client::connection::{Agent, CodedResponse, RESPONSE_TIMEOUT, connect};
 use crate::client::kv::unexpected_reply;
 use crate::protocol::refusal::Code;
+use crate::protocol::registers::FenceView;
 use crate::protocol::{Reply, Request};
 
 /// The exit code of a request that has timed out, and never takes effect.
@@ -40,6 +41,18 @@ impl Session {
 
     pub(crate) fn request(&self, request: &Request) -> Result<Reply, Failure> {
         self.request_and_inspect(request, |_| {})
+    }
+
+    /// Reads the value of a register, or `None` if it does not exist.
+    pub(crate) fn get(&self, key: &str, fence: Option<FenceView>) -> Result<Option<Vec<u8>>, Failure> {
+        let mut is_absent = false;
+        let request = Request::RegisterGet { key: key.to_owned(), fence };
+        match self.request_and_inspect(&request, |response| is_absent = response.code == Code::NotFound) {
+            Ok(Reply::Register(register)) => Ok(Some(register.value.to_vec().unwrap_or_default())),
+            Ok(_) => Err(unexpected_reply()),
+            Err(_) if is_absent => Ok(None),
+            Err(failure) => Err(failure),
+        }
     }
 
     /// Sends a request, and passes the agent's response to `inspect` before a refusal becomes a failure.

@@ -108,6 +108,7 @@ impl<'a> Task<'a> {
         let name = &self.request.name;
         match self.request.ttl_ms {
             Some(ms) => bruit.lock_for(name, Duration::from_millis(ms)),
+            None if self.request.standby => bruit.lock_as_standby(name),
             None => bruit.lock(name),
         }
     }

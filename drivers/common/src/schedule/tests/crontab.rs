@@ -80,3 +80,17 @@ fn an_error_names_its_cause() {
         assert!(error.contains(cause) && !error.contains('\u{1b}'), "{error}");
     }
 }
+
+#[test]
+fn an_error_or_an_oversized_step_names_its_field() {
+    for (expression, text) in
+        [("0 24 * * *", "hour field is \"24\"; use 0 to 23"), ("0 0 * * fri-mon", "weekday")]
+    {
+        let error = Schedule::cron("job", expression, "UTC").expect_err("invalid").to_string();
+        assert!(error.contains(text), "{error}");
+    }
+
+    let warnings = |expression| Schedule::cron("job", expression, "UTC").expect("valid").warnings().concat();
+    assert!(warnings("5,*/90 * * * *").contains("90 exceeds the minute field"));
+    assert_eq!(warnings("*/60 */24 * * *"), "");
+}

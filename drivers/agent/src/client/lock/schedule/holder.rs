@@ -5,7 +5,8 @@ use std::io::stdin;
 use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
 
 use bruit_driver::clock::calendar_nanos;
 use bruit_driver::schedule::{Holder, Occurrence, RequestFailure, Schedule, run_next_blocking};
@@ -22,7 +23,7 @@ use crate::base::label::quoted;
 use crate::cli::FenceArgs;
 use crate::client::kv::unexpected_reply;
 use crate::client::registers::{EXIT_OUTCOME_UNKNOWN, EXIT_UNAVAILABLE, Session, read_fence};
-use crate::protocol::refusal::Code;
+use crate::client::schedules::unix_seconds;
 use crate::protocol::registers::FenceView;
 use crate::protocol::{Reply, Request};
 
@@ -37,13 +38,13 @@ pub(super) fn run(
     result.map_err(|text| Failure::Refused(format!("{} failed: {text}", quoted(schedule.name()))))
 }
 
-/// Returns a pipe that stays readable once this process has been told to stop.
-pub(super) fn stop_signals() -> Result<SignalPipe, Failure> {
-    SignalPipe::new(not_ignored([SIGHUP, SIGINT, SIGTERM])).map_err(Failure::refused)
-}
-
-pub(super) fn unix_seconds(time: SystemTime) -> u64 {
-    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+/// How far the holder has come. It sends each step to `bruit schedule` as one byte, through its standard
+/// input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// The holder writes the record, so it may be about to start a job.
+    Writing = 1,
+    Running = 2,
 }
 
 struct ProcessHolder<'a> {
@@ -51,35 +52,49 @@ struct ProcessHolder<'a> {
     control: Option<PathBuf>,
     fence: Option<FenceView>,
     member: String,
-    /// The supervisor signals the job too. This process stays, to record a success in the time to stop.
+    /// The supervisor signals the job too. This process stays, to record the interruption in the time to
+    /// stop.
     stop: SignalPipe,
+    /// The latest [`Progress`], or 0.
+    progress: AtomicU8,
 }
 
 impl<'a> ProcessHolder<'a> {
     fn new(command: &'a [OsString], control: Option<PathBuf>) -> Result<Self, Failure> {
-        let stop = stop_signals()?;
+        let stop = SignalPipe::new(not_ignored([SIGHUP, SIGINT, SIGTERM])).map_err(Failure::refused)?;
         let Reply::Info(info) = Session::open(control.clone())?.request(&Request::Info {})? else {
             return Err(unexpected_reply());
         };
-        Ok(Self { command, control, fence: read_fence(FenceArgs { fenced: true })?, member: info.name, stop })
+        Ok(Self {
+            command,
+            control,
+            fence: read_fence(FenceArgs { fenced: true })?,
+            member: info.name,
+            stop,
+            progress: AtomicU8::new(0),
+        })
     }
 
-    /// Returns whether a signal arrives, or `bruit schedule` exits, within this time.
+    /// Returns whether the turn ends within this time. A signal always ends it. `bruit schedule` closes the
+    /// standard input to end only a turn whose job has not started.
     fn ends_within(&self, timeout: PollTimeout) -> bool {
-        timer::wait([self.stop.as_fd(), stdin().as_fd()], timeout)
+        if self.progress.load(Ordering::SeqCst) == Progress::Running as u8 {
+            timer::wait([self.stop.as_fd()], timeout)
+        } else {
+            timer::wait([self.stop.as_fd(), stdin().as_fd()], timeout)
+        }
     }
 
-    /// Sends a request. Returns `None` if the register does not exist.
-    fn request(&self, request: &Request) -> Result<Option<Reply>, RequestFailure> {
-        let mut is_absent = false;
-        let result = Session::open(self.control.clone()).and_then(|session| {
-            session
-                .request_and_inspect(request, |response| is_absent = matches!(response.code, Code::NotFound))
-        });
+    fn report(&self, progress: Progress) {
+        if self.progress.fetch_max(progress as u8, Ordering::SeqCst) < progress as u8 {
+            // This fails only if `bruit schedule` has exited.
+            let _ = rustix::io::write(stdin(), &[progress as u8]);
+        }
+    }
 
-        match result {
-            Ok(reply) => Ok(Some(reply)),
-            Err(_) if is_absent => Ok(None),
+    fn request<T>(&self, send: impl FnOnce(Session) -> Result<T, Failure>) -> Result<T, RequestFailure> {
+        match Session::open(self.control.clone()).and_then(send) {
+            Ok(reply) => Ok(reply),
             Err(Failure::Exit(EXIT_UNAVAILABLE | EXIT_OUTCOME_UNKNOWN, text)) => {
                 Err(RequestFailure::Transient(text))
             }
@@ -101,6 +116,11 @@ impl Holder for ProcessHolder<'_> {
         !self.ends_within(PollTimeout::ZERO)
     }
 
+    fn is_stopping(&self) -> bool {
+        // After the loss of the lock, the agent can hardly store the record.
+        timer::wait([self.stop.as_fd()], PollTimeout::ZERO)
+    }
+
     fn log(&self, _event: &str, text: &str) {
         warn_if_writable(text);
     }
@@ -111,25 +131,18 @@ impl Holder for ProcessHolder<'_> {
     }
 
     async fn read(&self, key: &str) -> Result<Option<Vec<u8>>, RequestFailure> {
-        match self.request(&Request::RegisterGet { key: key.to_owned(), fence: self.fence.clone() })? {
-            Some(Reply::Register(register)) => Ok(Some(register.value.to_vec().unwrap_or_default())),
-            Some(_) => Err(RequestFailure::Fatal(unexpected_reply().to_string())),
-            None => Ok(None),
-        }
+        self.request(|session| session.get(key, self.fence.clone()))
     }
 
     async fn write(&self, key: &str, value: &[u8]) -> Result<(), RequestFailure> {
+        self.report(Progress::Writing);
         let fence = self.fence.clone();
-        self.request(&Request::RegisterPut {
-            key: key.to_owned(),
-            value: Bytes::of(value),
-            expect: None,
-            fence,
-        })
-        .map(drop)
+        let put = Request::RegisterPut { key: key.to_owned(), value: Bytes::of(value), expect: None, fence };
+        self.request(|session| session.request(&put)).map(drop)
     }
 
     async fn run(&self, occurrence: Occurrence) -> TaskResult {
+        self.report(Progress::Running);
         let seconds = |time| unix_seconds(time).to_string();
         let child = internal::spawn(|| {
             let mut command = Command::new(&self.command[0]);
@@ -141,6 +154,11 @@ impl Holder for ProcessHolder<'_> {
         });
 
         let status = child.map_err(|error| format!("cannot start the command: {error}"))?.wait()?;
+
+        // Many commands exit with 0 after a signal has ended their work.
+        if !self.is_held() {
+            return Err("the run was interrupted".into());
+        }
         if status.success() { Ok(()) } else { Err(status.to_string().into()) }
     }
 }
