@@ -13,6 +13,7 @@ pub(crate) mod expect;
 pub(crate) mod keyring;
 pub(crate) mod life;
 pub(crate) mod member;
+pub(crate) mod readiness;
 pub(crate) mod register;
 pub(crate) mod register_use;
 pub(crate) mod reply;

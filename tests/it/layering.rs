@@ -19,7 +19,7 @@ const CORE_LAYERS: [(&str, &[&str]); 9] = [
     ("transport", &["link", "congestion", "context", "reconcile"]),
     ("membership", &["swim", "quorum", "placement"]),
     ("data", &["broadcast", "query", "store", "kv"]),
-    ("coordination", &["election", "locks", "shards", "requests", "registers"]),
+    ("coordination", &["election", "locks", "shards", "requests", "registers", "explain", "admin"]),
     ("node", &["subsystems", REST]),
     ("app", &[REST]),
 ];
@@ -111,15 +111,6 @@ fn core_subsystems_import_only_lower_ones() {
         }
     }
     assert!(errors.is_empty(), "{} layering violations:\n{}", errors.len(), errors.join("\n"));
-}
-
-#[test]
-fn state_of_administration_does_not_depend_on_the_router() {
-    let rank = core_rank("coordination", "registers").expect("the registers are listed");
-    for file in ["core/src/node/subsystems/admin.rs", "core/src/node/subsystems/admin/procedure.rs"] {
-        let forbidden = forbidden_core_imports(&code(&source(file)), rank);
-        assert!(forbidden.is_empty(), "{file} uses {forbidden:?}");
-    }
 }
 
 #[test]

@@ -33,13 +33,16 @@ pub enum AdminOp {
     /// [`AdminResponse::SafeToStop`]. Otherwise fails with [`AdminError::Unavailable`], which names the obstacle.
     ///
     /// All other voters must respond, be [ready](crate::Readiness) and form a majority, and the registers must
-    /// serve or be unused. The check reserves nothing, so stop only one voter at a time.
+    /// serve or be unused. Each of those voters also rehearses the stop: it rewrites a stored file, and pings
+    /// a majority without the member's help. The check reserves nothing, so stop only one voter at a time.
     CheckStop(Option<NodeId>),
     /// Makes these survivors the only voters, waits for their leader, recovers the registers from the latest copy,
     /// and returns [`AdminResponse::Recovered`]. **Acknowledged writes may be lost.**
     ///
-    /// Fails with [`Rejected::VoterAlive`] while another voter is alive. A partitioned voter looks lost, so make sure
-    /// that the others have stopped. If only the registers fail, the message says that the roster is forced. It
+    /// The first survivor calls the other voters for ten seconds, and fails with [`Rejected::VoterAlive`] if
+    /// one is alive. A partitioned voter looks lost, so make sure that the others have stopped.
+    ///
+    /// If only the registers fail, the message says that the roster is forced. It
     /// is safe to repeat the operation.
     RecoverMajority(Vec<NodeId>),
 }
@@ -98,7 +101,8 @@ pub enum AdminResponse {
     /// The cluster keeps working without the member.
     #[non_exhaustive]
     SafeToStop {
-        /// The limits of this result: the voters' leases differ, or a voter's release does not report its readiness.
+        /// The limits of this result: the voters' leases differ, or a voter's release cannot rehearse the
+        /// stop.
         warnings: Vec<String>,
     },
 }

@@ -15,6 +15,7 @@
 mod acceptor;
 mod ballot;
 mod health;
+mod longer_leases;
 #[cfg(test)]
 mod model;
 mod proposer;
@@ -62,6 +63,7 @@ use crate::wire::Candidacy;
 use acceptor::Acceptor;
 use ballot::Ballot;
 use health::Health;
+use longer_leases::LongerLeases;
 use proposer::{OPEN_REQUESTS_MAX, Proposer};
 use requests::{FinalRelease, OutgoingRequest};
 use saved::SavedState;
@@ -196,6 +198,7 @@ pub(crate) struct Election {
     electorate: Electorate,
     ballot: Ballot,
     stored_lease: StoredLease,
+    longer_leases: LongerLeases,
     health: Health,
     /// The requests that cannot be granted until the promised round is on disk. Only the latest request of
     /// each candidate is kept.
@@ -288,6 +291,7 @@ impl Election {
             electorate: Electorate::default(),
             ballot,
             stored_lease,
+            longer_leases: LongerLeases::default(),
             health: Health::default(),
             awaiting_disk: Vec::new(),
             summary_writes: 0,
@@ -419,6 +423,7 @@ impl Election {
             self.switch_voters(local, peers, cx);
         }
         self.end_lease_of_ended_process(peers, cx);
+        self.observe_leases(local, peers, cx);
 
         let other_candidates = self.other_candidates(peers, cx.config);
         if let Some(leader) = &other_candidates.leader {

@@ -58,6 +58,7 @@ use succession::UnclaimedGrants;
 use table::{LockTable, Requester};
 
 pub use crate::api::status::{LockLine, LockState};
+pub(crate) use leader::Inheritance;
 pub use read::View;
 
 /// A forwarder is sought once a request is unanswered for a renewal period, which is a sixth of the TTL.

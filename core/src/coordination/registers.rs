@@ -334,7 +334,12 @@ impl Registers {
     }
 
     /// Accepts a request. It starts in [`Self::step_if_due`], so that its id precedes its result.
-    pub(crate) fn submit(&mut self, request: RegisterRequest, cx: &Ctx<'_>) -> Result<Answer, Rejected> {
+    pub(crate) fn submit(
+        &mut self,
+        request: RegisterRequest,
+        within: Duration,
+        cx: &Ctx<'_>,
+    ) -> Result<Answer, Rejected> {
         request.validate()?;
         let client = &mut self.protocol_for_command()?.client;
         if client.len() >= REGISTER_REQUESTS_MAX {
@@ -342,8 +347,9 @@ impl Registers {
             return Err(Rejected::TooMany { what: Field::RegisterRequests, len, max: REGISTER_REQUESTS_MAX });
         }
 
-        let deadline = cx.now + cx.extended.registers.effective_timeout(cx.config);
-        Ok(Answer::Requested(RequestId(client.submit(request, deadline))))
+        let timeout = cx.extended.registers.effective_timeout(cx.config);
+        let seq = client.submit(request, cx.now + timeout, timeout.saturating_sub(within));
+        Ok(Answer::Requested(RequestId(seq)))
     }
 
     pub(crate) fn recover(

@@ -19,12 +19,12 @@ use crate::base::limits::{
     KEY_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, QUERY_BYTES_MAX, QUERY_TIME_MAX, SEEDS_MAX, TAG_BYTES_MAX,
     WRITE_BYTES_MAX, ZONE_BYTES_MAX,
 };
+use crate::coordination::admin::{AdminOp, AdminRequest};
 use crate::coordination::registers::{Fence, Recovery, RegisterRequest};
 use crate::coordination::requests::{RequestId, RequestReply, ShardRequest};
 use crate::coordination::shards::ShardSet;
 use crate::lan::{Lan, addr};
 use crate::membership::quorum::{NodeStatus, Roster, RosterChange, Seat, Voters};
-use crate::node::subsystems::admin::{AdminOp, AdminRequest};
 
 /// The size of each kind of argument.
 #[derive(Clone, Copy, Debug)]
@@ -141,6 +141,7 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::Administer(AdminRequest::new(AdminOp::ChangeRoster(add())).within(time)),
         Command::AbandonShard { set: name(), shard: short, token: number },
         Command::LockAsStandby(name()),
+Command::RegisterWithin { request: RegisterRequest::get(name()), within: time },
     ]
 }
 
@@ -169,6 +170,7 @@ const fn has_limits(command: &Command) -> bool {
         | Command::Request(_)
         | Command::Administer(_)
         | Command::LockAsStandby(_)
+| Command::RegisterWithin { .. }
         | Command::OpenShards(_) => true,
         Command::Leave { .. }
         | Command::LeavePermanently { .. }

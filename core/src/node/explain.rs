@@ -4,15 +4,18 @@ use alloc::string::String;
 
 use crate::api::error::Rejected;
 use crate::api::request::RequestId;
+use crate::coordination::admin::AdminError;
+use crate::coordination::explain::Explainer;
 use crate::coordination::registers::{RegisterError, RegisterState};
 use crate::node::Node;
-use crate::node::subsystems::Explainer;
-use crate::node::subsystems::admin::AdminError;
 
 impl Node {
-    const fn explainer(&self) -> Explainer<'_> {
+    fn explainer(&self) -> Explainer<'_> {
         Explainer {
-            subsystems: &self.subsystems,
+            membership: &self.subsystems.membership,
+            quorum: &self.subsystems.upper.get().quorum,
+            registers: self.subsystems.register_view(),
+            overdue_write: self.subsystems.unconfirmed.overdue(self.now()),
             config: self.config(),
             extended: self.extended_config(),
             now: self.now(),

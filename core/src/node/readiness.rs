@@ -8,7 +8,7 @@ use crate::membership::swim::BadLink;
 use crate::node::Node;
 use crate::wire::Capability;
 
-pub use crate::node::subsystems::Readiness;
+pub use crate::api::readiness::Readiness;
 
 /// A member counts as lagging once it has been catching up for this long.
 const LAGGING_AFTER: Duration = Duration::from_secs(10);
@@ -58,19 +58,21 @@ impl Node {
 
     /// Returns what this member has seen, while it reports that its own link is bad.
     ///
-    /// A member does so if the others repeatedly suspect it while its own probes get no response. Pauses, overload
-    /// and a single partition do not count. [`has_bad_link`](Self::has_bad_link) shows whether the report is in force.
+    /// A member does so if the others repeatedly suspect it while its own probes get no response. Pauses,
+    /// overload and a single partition do not count. [`has_bad_link`](Self::has_bad_link) shows whether the
+    /// report is in force.
     #[doc(alias("gray failure", "flaky"))]
     #[must_use]
     pub fn bad_link(&self) -> Option<BadLink> {
         self.subsystems.membership.members.bad_link()
     }
 
-    /// Returns whether a member's report of a [bad link](Self::bad_link) is in force. The member may be this one.
+    /// Returns whether a member's report of a [bad link](Self::bad_link) is in force. The member may be this
+    /// one.
     ///
-    /// The others then show the member as Down. It is unready and hands over its shards, but keeps its vote, lease and
-    /// locks, and still receives broadcasts and writes. Reports are ignored if more than a quarter of the members
-    /// make one, and so is the report of a voter that the quorum needs (rule B29).
+    /// The others then show the member as Down. It is unready and hands over its shards, but keeps its vote,
+    /// lease and locks, and still receives broadcasts and writes. Reports are ignored if more than a quarter
+    /// of the members make one, and so is the report of a voter that the quorum needs (rule B29).
     #[must_use]
     pub fn has_bad_link(&self, id: NodeId) -> bool {
         self.subsystems.membership.members.has_bad_link(id)

@@ -118,6 +118,8 @@ pub(crate) enum Signal {
     MemberShown(NodeId),
     /// A member has left, or was removed, perhaps after it had failed.
     MemberLeft(NodeId),
+    /// An ack has arrived during a call, directly or through a helper.
+    CallAnswered { author: NodeId, seq: u32, helper: Option<NodeId> },
     /// A member has failed, left, or been removed or hidden.
     MemberGone(NodeId),
     /// This node has forgotten a Down or Left member, or has stopped gossiping about it because half of

@@ -54,6 +54,9 @@ pub(crate) enum Capability {
     Receipts = 20,
     /// The member has found that its own link is bad (rule B29).
     BadLink,
+    /// The member rehearses a stop, calls the voters before a recovery, and advertises its lease (rules J9, J10
+    /// and E3).
+    Rehearsals,
 }
 
 impl Capability {
@@ -64,7 +67,7 @@ impl Capability {
     pub(crate) const NEW_BOOT_AT_REJOIN: Self = Self::Registers;
 
     /// The latest capability that every node of this release has. An imitation of an earlier release lacks it.
-    pub(crate) const NEWEST: Self = Self::Receipts;
+    pub(crate) const NEWEST: Self = Self::Rehearsals;
 
     /// Returns the capability's bit in the flags byte, or `None` if it is in the extension.
     pub(super) const fn flag(self) -> Option<u8> {
@@ -91,7 +94,8 @@ impl Capabilities {
             | Capability::Registers.bit()
             | Capability::Extended.bit()
             | Capability::Requests.bit()
-            | Capability::Receipts.bit(),
+            | Capability::Receipts.bit()
+            | Capability::Rehearsals.bit(),
     );
 
     /// Decodes the value of the extension. Later releases may append further bytes.

@@ -1,6 +1,7 @@
 //! The profile: the part of a record that is identical for most members of a cluster.
 
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::capability::{CAPABILITIES_TAG, Capabilities, Capability};
 use super::codec::{Put, Reader, read_prefixed, utf8};
@@ -107,6 +108,12 @@ impl<'a> Profile<'a> {
         self.extensions().ended_boot.first_chunk().copied().map(u64::from_le_bytes)
     }
 
+    /// Returns how long the member honours a lease. A value that no valid settings give is ignored.
+    pub(crate) fn grant(self) -> Option<Duration> {
+        let millis = u32::from_le_bytes(*self.extensions().grant.first_chunk()?);
+        Some(Duration::from_millis(millis.into())).filter(|grant| *grant <= GRANT_MAX)
+    }
+
     pub(crate) fn zone(self) -> &'a str {
         let mut rest = Reader::new(self.rest);
         read_prefixed(&mut rest, ZONE_BYTES_MAX, "zone").and_then(utf8).expect(VALIDATED)
@@ -181,6 +188,16 @@ pub(super) const ROSTER_TAG: u8 = 2;
 /// The tag of the extension that names an earlier process of the member that has exited (rule E28).
 const ENDED_BOOT_TAG: u8 = 5;
 
+/// The tag of the extension that tells how long the member honours a lease (rule E3).
+const GRANT_TAG: u8 = 7;
+/// The longest lease of an hour, with the greatest drift.
+const GRANT_MAX: Duration = Duration::from_secs(4_500);
+
+pub(crate) fn append_grant(grant: Duration, record: &mut Vec<u8>) {
+    record.extend([GRANT_TAG, 4]);
+    record.put_u32(u32::try_from(grant.as_millis()).unwrap_or(u32::MAX));
+}
+
 pub(crate) fn append_ended_boot(boot: u64, record: &mut Vec<u8>) {
     record.extend([ENDED_BOOT_TAG, 8]);
     record.extend(boot.to_le_bytes());
@@ -194,6 +211,7 @@ struct Extensions<'a> {
     roster: Option<HeldRoster>,
     founders: &'a [u8],
     ended_boot: &'a [u8],
+    grant: &'a [u8],
     capabilities: &'a [u8],
 }
 
@@ -216,6 +234,7 @@ impl<'a> Extensions<'a> {
                 ROSTER_TAG => extensions.roster = HeldRoster::read(value),
                 FOUNDERS_TAG => extensions.founders = value,
                 ENDED_BOOT_TAG => extensions.ended_boot = value,
+                GRANT_TAG => extensions.grant = value,
                 CAPABILITIES_TAG => extensions.capabilities = value,
                 _ => {}
             }

@@ -87,11 +87,13 @@ pub(super) const FOUNDER_BYTES: usize = 4;
 pub(super) const FOUNDERS_MAX: usize = 9;
 /// The predecessor extension of a record: tag, length, the boot number of a process that has exited.
 const PREDECESSOR_EXTENSION_BYTES: usize = 2 + 8;
+/// The lease extension of a record: tag, length, milliseconds.
+const GRANT_EXTENSION_BYTES: usize = 2 + 4;
 /// The longest capability extension of a record: tag, length, bits.
 pub(super) const CAPABILITIES_EXTENSION_BYTES: usize = 2 + CAPABILITY_BYTES_MAX;
 pub(super) const CAPABILITY_BYTES_MAX: usize = 4;
 /// The extension space that is still free.
-const FREE_EXTENSION_BYTES: usize = 24;
+const FREE_EXTENSION_BYTES: usize = 18;
 // Members drop a record whose extensions exceed `EXTENSION_BYTES_MAX`.
 const _: () = assert!(
     LEADER_EXTENSION_BYTES
@@ -99,6 +101,7 @@ const _: () = assert!(
         + KEY_IDS_BYTES
         + FOUNDERS_EXTENSION_BYTES
         + PREDECESSOR_EXTENSION_BYTES
+        + GRANT_EXTENSION_BYTES
         + CAPABILITIES_EXTENSION_BYTES
         + FREE_EXTENSION_BYTES
         == EXTENSION_BYTES_MAX

@@ -103,7 +103,11 @@ fn command(choices: &mut Choices<'_>) -> Command {
     let key = format!("r{}", choices.position(4));
     Command::Register(match choices.byte() % 12 {
         0 => RegisterRequest::get(key),
-        1 | 2 => RegisterRequest::list(""),
+        1 => RegisterRequest::list(""),
+        2 => {
+            let within = Duration::from_millis(choices.byte().into());
+            return Command::RegisterWithin { request: RegisterRequest::put(key, "t"), within };
+        }
         3 => RegisterRequest::put(key, vec![1; 958]),
         4 => RegisterRequest::put(key, "v").expect(Expect::Nothing),
         5 => RegisterRequest::put(key, "v").fenced(Fence::leader(choices.byte().into())),

@@ -31,7 +31,10 @@ impl Changes {
         match *event {
             Happening::DiskChanged { node, fails: true } => _ = self.failing_disks.insert(node),
             Happening::DiskChanged { node, fails: false } => _ = self.failing_disks.remove(&node),
-            Happening::Command { command: Command::Register(request), .. } => {
+            Happening::Command {
+                command: Command::Register(request) | Command::RegisterWithin { request, .. },
+                ..
+            } => {
                 if let Some(fence) = request.fence {
                     let highest = self.fences.entry(fence.lock).or_default();
                     *highest = fence.token.max(*highest);

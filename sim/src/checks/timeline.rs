@@ -326,7 +326,9 @@ fn describe_command(command: &Command) -> String {
     };
 
     match command {
-        Command::Register(request) => describe_register_request(request),
+        Command::Register(request) | Command::RegisterWithin { request, .. } => {
+            describe_register_request(request)
+        }
         Command::Broadcast(broadcast) => {
             format!("broadcast{}", describe_payload(&broadcast.topic, &broadcast.payload))
         }

@@ -46,7 +46,10 @@ impl RegisterCalls {
     pub(crate) fn observe(&mut self, event: &Happening<'_>, now: Time) -> Vec<RegisterCall> {
         match *event {
             Happening::RegisterRequested { request, .. }
-            | Happening::Command { command: Command::Register(request), .. } => {
+            | Happening::Command {
+                command: Command::Register(request) | Command::RegisterWithin { request, .. },
+                ..
+            } => {
                 self.submitted = Some(request.clone());
             }
             Happening::Answered { node, answer } => {

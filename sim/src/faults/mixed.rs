@@ -95,6 +95,7 @@ pub(super) fn plan(seed: u64, size: Size, focus: Focus) -> Plan {
         builder.requests();
         if has_faults {
             builder.disturb_procedures();
+            builder.impatient_writes();
         }
     }
 

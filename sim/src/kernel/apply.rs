@@ -178,6 +178,7 @@ impl<P: Process> Sim<P> {
             Op::RecoverRegisters { force } => self.recover_registers(force),
             Op::ShardRequest { node, bytes, count, within } => self.send_requests(node, bytes, count, within),
             Op::CancelRequests { node } => self.cancel_requests(node),
+            Op::StopIfApproved { node, within } => self.stop_if_approved(node, within),
             Op::Upgrade => self.upgrade(),
             // The trial reads this operation from its plan.
             Op::HealQuorumFirst => Ok(()),

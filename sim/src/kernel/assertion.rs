@@ -45,12 +45,18 @@ pub enum Assertion {
     },
     /// All running members show the same live members. One that reports a bad link may have a different view.
     ViewsAgree,
+    /// This member runs, and is a voter in every roster that a running member has.
+    Votes(Index),
 }
 
 impl Assertion {
     /// Returns the member that the assertion names, if any.
     pub(crate) fn subject(&self) -> Option<Index> {
-        if let Self::Holds { node, .. } | Self::Leads(node) | Self::Delivered { node, .. } = self {
+        if let Self::Holds { node, .. }
+        | Self::Leads(node)
+        | Self::Votes(node)
+        | Self::Delivered { node, .. } = self
+        {
             Some(*node)
         } else {
             None
@@ -80,6 +86,10 @@ impl Assertion {
             Self::Unlocked(name) => !cluster.running().any(|index| holds(index, name)),
             Self::Leads(node) => cluster.leads(*node),
             Self::Leaders(count) => cluster.leaders().count() == *count,
+            Self::Votes(node) => cluster.node(*node).is_some_and(|voter| {
+                let mut rosters = cluster.nodes().filter_map(|(_, node)| node.quorum().roster());
+                rosters.all(|roster| roster.nodes.get(&voter.id()).is_some_and(|seat| seat.voter))
+            }),
             Self::AllKnowAll => cluster.all_know_all(),
             Self::ViewsAgree => views_agree(cluster.running().filter_map(|index| cluster.node(index))),
             Self::Delivered { node, count } => {
@@ -104,6 +114,7 @@ impl fmt::Display for Assertion {
             Self::Locked(name) => write!(f, "a member holds lock {name}"),
             Self::Unlocked(name) => write!(f, "no member holds lock {name}"),
             Self::Leads(node) => write!(f, "{node} is the leader"),
+            Self::Votes(node) => write!(f, "{node} is a voter"),
             Self::Leaders(count) => write!(f, "the number of leaders is {count}"),
             Self::ViewsAgree => f.write_str("all healthy members show the same live members"),
             Self::AllKnowAll => f.write_str("all running members know each other"),

@@ -766,4 +766,13 @@ pub enum Op {
         /// The sender.
         node: Index,
     },
+    /// Crashes a member if the latest administrative request was a stop check that has succeeded. The run
+    /// then fails unless the others have a leader.
+    StopIfApproved {
+        /// The member.
+        node: Index,
+        /// The time for the election. It counts from one lease after the stop, when no earlier lease is left.
+        #[serde(with = "crate::base::span")]
+        within: Duration,
+    },
 }

@@ -6,6 +6,7 @@ use bruit_core::quorum::RosterChange;
 use bruit_core::{Admission, Command, Node, NodeId, Phase};
 
 use super::applied::Applied;
+use super::assertion::Assertion;
 use super::check::Violation;
 use super::happening::{Happening, Memory};
 use super::op::Op;
@@ -104,6 +105,15 @@ impl<P: Process> Sim<P> {
             let command = Command::Admit { id, admission };
             self.schedule(self.cluster.now + after, Op::Command { node: index, command });
         }
+    }
+
+    pub(super) fn stop_if_approved(&mut self, index: Index, within: Duration) -> Result<(), Violation> {
+        let is_approved = core::mem::take(&mut self.engine.is_stop_approved);
+        let Some(node) = self.cluster.node(index).filter(|_| is_approved) else { return Ok(()) };
+
+        let expired_at = self.cluster.now + node.config().election.grant();
+        self.schedule(expired_at, Op::Expect { that: Assertion::Leaders(1), within });
+        self.crash(index)
     }
 
     /// Restarts the members of earlier releases with the current one. A member that has left stays away.

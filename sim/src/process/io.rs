@@ -3,6 +3,7 @@
 use core::net::SocketAddr;
 use std::collections::VecDeque;
 
+use bruit_core::admin::AdminResponse;
 use bruit_core::{Action, Answer, Event, MemberChange, Node, Notice, Outbox, Rejected, Slot, Time};
 
 use super::digest;
@@ -243,6 +244,9 @@ impl Io<'_> {
         *self.changes += 1;
         self.engine.hash.add(digest::notice(notice));
 
+        if let Notice::Administered { result, .. } = notice {
+            self.engine.is_stop_approved = matches!(result, Ok(AdminResponse::SafeToStop { .. }));
+        }
         if let Notice::AdmissionAsked { id } = notice {
             self.engine.admission_requests.push(*id);
         }

@@ -28,7 +28,7 @@ impl SimBackend<'_> {
 
 impl Backend for SimBackend<'_> {
     fn command(&mut self, node: &mut NodeSlot, command: Command) -> Result<Answer, Rejected> {
-        if let Command::Register(request) = &command {
+        if let Command::Register(request) | Command::RegisterWithin { request, .. } = &command {
             self.io.engine.outputs.record(|| Output::RegisterRequested(request.clone()));
         }
         self.drive(node, Event::Command(command));

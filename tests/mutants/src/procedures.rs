@@ -37,9 +37,41 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "an-unstored-roster-is-acknowledged",
         checks: &["CQ5"],
         patches: &[(
-            "core/src/node/subsystems/admin/jobs.rs",
-            "rosters.is_committed(version, self.upper.get().lease(cx), self.membership.peers())",
+            "core/src/coordination/admin/jobs.rs",
+            "rosters.is_committed(version, self.election.lease_token(cx), self.membership.peers())",
             "true",
+        )],
+        by: By::ProceduresSweep,
+    },
+    Mutant {
+        name: "a-stop-check-tests-no-disk",
+        checks: &["expect"],
+        patches: &[(
+            "core/src/coordination/admin/stop_check.rs",
+            "!self.election.has_written(serial)",
+            "false",
+        )],
+        by: By::ProceduresSweep,
+    },
+    Mutant {
+        name: "a-stop-check-tests-no-links",
+        checks: &["expect"],
+        patches: &[("core/src/coordination/admin/calls.rs", "reached < majority", "false")],
+        by: By::ProceduresSweep,
+    },
+    Mutant {
+        name: "a-recovery-calls-nobody",
+        checks: &["expect", "CR4"],
+        patches: &[("core/src/coordination/admin/lost_majority.rs", "calls.rounds >= CALL_ROUNDS", "true")],
+        by: By::ProceduresSweep,
+    },
+    Mutant {
+        name: "a-leader-ignores-longer-leases",
+        checks: &["CE4", "CE7"],
+        patches: &[(
+            "core/src/coordination/locks/counters.rs",
+            "now < until && self.blocks_all(now)",
+            "false",
         )],
         by: By::ProceduresSweep,
     },

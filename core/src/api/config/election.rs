@@ -139,6 +139,11 @@ impl ElectionConfig {
         Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
+    /// Returns [`grant`](Self::grant) as a record carries it, rounded up to whole milliseconds.
+    pub(crate) fn advertised_grant(&self) -> Duration {
+        Duration::from_millis(crate::base::time::nanos(self.grant()).div_ceil(1_000_000))
+    }
+
     /// Returns the default time to live (TTL) of a lock, which is also the maximum: three leases.
     #[must_use]
     pub fn lock_ttl(&self) -> Duration {

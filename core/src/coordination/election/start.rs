@@ -285,6 +285,11 @@ impl Election {
         }
     }
 
+    /// Returns the token of this node's lease if it is valid now. A bully leader has no lease.
+    pub(crate) fn lease_token(&self, cx: &Ctx<'_>) -> Option<u64> {
+        if cx.config.election.mode == ElectionMode::Lease { self.leads(cx.config, cx.now) } else { None }
+    }
+
     /// Whether this node takes part in granting leases.
     pub(crate) fn is_voter(&self, config: &Config) -> bool {
         config.election.mode == ElectionMode::Lease && self.electorate.has(self.me)

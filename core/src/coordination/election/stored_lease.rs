@@ -92,6 +92,15 @@ impl Election {
         }
     }
 
+    /// Tests the disk for a stop check, and returns the serial number to wait for (rule J9).
+    pub(crate) fn start_test_write(&mut self, cx: &mut Ctx<'_>) -> u64 {
+        if cx.config.election.durable { self.stored_lease.slot.rewrite(cx) } else { 0 }
+    }
+
+    pub(crate) const fn has_written(&self, serial: u64) -> bool {
+        self.stored_lease.slot.has_written(serial)
+    }
+
     /// Starts a trial vote. A repeated request needs no further write.
     pub(crate) fn on_trial_asked(&mut self, leader: NodeId, ticket: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if !self.electorate.has(leader) {

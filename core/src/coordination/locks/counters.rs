@@ -68,6 +68,9 @@ struct UnclaimedLocks {
 pub(super) struct Counters {
     /// Until this time any lock may be held, because this leader has inherited no summary of the held locks.
     holders_unknown_until: Option<Time>,
+    /// Until this time, a holder may have a deadline from a longer lease, which outlasts this leader's
+    /// reservation.
+    pub(super) longer_leases_end: Time,
     /// The number of counters.
     len: u16,
     unclaimed: BTreeMap<u16, UnclaimedLocks>,
@@ -112,6 +115,20 @@ impl Counters {
         }
     }
 
+    /// Extends the wait for unknown locks, if there is one. That includes a predecessor's wait, because a
+    /// summary cannot express more than four of the present leases.
+    pub(super) fn extend_wait_for_unknown(&mut self, until: Time, now: Time) {
+        if now < until && self.blocks_all(now) {
+            self.holders_unknown_until = self.holders_unknown_until.max(Some(until));
+            self.longer_leases_end = until;
+        }
+    }
+
+    /// A predecessor passes its own wait for unknown locks on by saturating all counters.
+    fn blocks_all(&self, now: Time) -> bool {
+        self.is_unknown(now) || self.unclaimed.len() == usize::from(self.len)
+    }
+
     fn is_unknown(&self, now: Time) -> bool {
         self.holders_unknown_until.is_some_and(|until| now < until)
     }
@@ -126,9 +143,7 @@ impl Counters {
         let expiries = self.unclaimed.values().map(|locks| locks.until).chain(self.holders_unknown_until);
         let remaining = expiries.max().filter(|until| now < *until)?.since(now);
 
-        // A predecessor passes its own wait for unknown locks on by saturating all counters.
-        let blocks_all = self.is_unknown(now) || self.unclaimed.len() == usize::from(self.len);
-        let reason = if blocks_all { WaitReason::UnknownLocks } else { WaitReason::UnclaimedLocks };
+        let reason = if self.blocks_all(now) { WaitReason::UnknownLocks } else { WaitReason::UnclaimedLocks };
         Some(StartupWait::new(reason, remaining))
     }
 

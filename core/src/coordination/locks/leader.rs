@@ -40,21 +40,31 @@ fn unlock_delay_max(peers: Peers<'_>, cx: &Ctx<'_>) -> Duration {
         .clamp(lease / UNLOCK_DELAY_MIN_DIVISOR, lease / UNLOCK_DELAY_MAX_DIVISOR)
 }
 
+/// What a new leader knows about the locks that earlier leaders have granted.
+#[derive(Debug)]
+pub(crate) struct Inheritance {
+    pub(crate) summary: Option<LockSummary>,
+    /// The time during which no leader has renewed the locks of the summary.
+    pub(crate) age: Duration,
+    /// When the locks have expired that voters with a longer lease may have granted (rule E3).
+    pub(crate) longer_leases_end: Time,
+}
+
 impl Locks {
-    /// Starts a new lock table if this node has won a lease. `inherited` returns the summary of the locks
-    /// that earlier leaders granted, and that summary's age.
+    /// Starts a new lock table if this node has won a lease.
     pub(crate) fn start_or_end_table(
         &mut self,
         lease: Option<u64>,
-        inherited: impl FnOnce() -> Option<(LockSummary, Duration)>,
+        inherited: impl FnOnce() -> Inheritance,
         cx: &Ctx<'_>,
     ) {
         match lease {
             _ if self.table.lease == lease.unwrap_or(0) => {}
             Some(lease) => {
-                let (summary, age) = inherited().unzip();
+                let Inheritance { summary, age, longer_leases_end } = inherited();
                 self.table.begin(lease, summary.as_ref(), &cx.config.election, cx.now);
-                self.table.counters.shorten_inherited(age.unwrap_or_default(), cx.now);
+                self.table.counters.shorten_inherited(age, cx.now);
+                self.table.counters.extend_wait_for_unknown(longer_leases_end, cx.now);
                 self.is_closing = false;
 
                 self.reports_wait_at = cx.now + cx.config.election.lease / FIRST_SWEEP_DIVISOR;

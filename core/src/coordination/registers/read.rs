@@ -7,6 +7,8 @@ use super::lineage::Lineage;
 use super::{Registers, Services};
 use crate::api::register::{History, RegisterState, ReplicaStatus};
 use crate::base::id::NodeId;
+use crate::membership::quorum::RegisterInput;
+use crate::transport::context::Ctx;
 
 /// The state of the registers on one node, returned by [`Node::registers`](crate::Node::registers).
 ///
@@ -18,6 +20,19 @@ pub struct View<'a> {
 }
 
 impl View<'_> {
+    /// Returns what a change of the roster must know about the replicas.
+    pub(crate) fn roster_input(self, cx: &Ctx<'_>) -> RegisterInput {
+        let Self { registers, services } = self;
+        let me = services.roster.me;
+        RegisterInput {
+            is_replica: services.peers.gives_up_vote(me).then(|| registers.replica_set().contains(&me)),
+            replicas: services
+                .election
+                .lease_token(cx)
+                .map(|_| registers.replicas(services, cx.config, cx.now)),
+        }
+    }
+
     /// Returns whether the cluster has registers, even if all copies are lost.
     #[must_use]
     pub fn is_in_use(self) -> bool {

@@ -12,7 +12,7 @@ use super::env::{Env, Limits};
 use super::lineage::Lineage;
 use super::message::{Accept, Ack, Ballot, COUNTER_END, Entry, Message, Process, Stamp, Status};
 use super::prior_use::PriorUse;
-use super::table::{Table, decode_entries};
+use super::table::{Proposals, Table, decode_entries};
 use super::transfer::Download;
 use crate::api::action::Notice;
 use crate::api::life::Life;
@@ -74,6 +74,7 @@ pub(super) struct Replica {
     /// The latest encoded entries, each with the stamp that precedes it.
     tail: VecDeque<(Stamp, Vec<u8>)>,
     tail_bytes: usize,
+    pub(super) proposals: Option<Proposals>,
     /// The entries that have arrived before their predecessors, ordered by stamp.
     early_entries: VecDeque<Entry>,
     latest_accept: Option<LatestAccept>,
@@ -245,6 +246,14 @@ impl Replica {
         }
 
         self.table.apply(entry);
+        self.proposals = None;
+    }
+
+    /// Applies an entry that this process proposes as the leader.
+    pub(super) fn propose(&mut self, entry: Entry, limits: &Limits) {
+        let proposals = self.table.proposals_with(self.proposals.take(), &entry);
+        self.apply(entry, limits);
+        self.proposals = Some(proposals);
     }
 
     pub(super) fn on_prepare(&mut self, from: NodeId, ballot: Ballot, ticket: u64, env: &mut Env<'_>) {
@@ -387,7 +396,10 @@ impl Replica {
         let continues_history = table.origin == self.table.origin
             && table.stamp >= self.table.stamp
             && self.lineage_of(&table).shares_history(self.lineage());
-        if !self.lineage().is_blank() && (!continues_history || self.table.has_changes_beyond(&table)) {
+        let proposals = self.proposals.take();
+        if !self.lineage().is_blank()
+            && (!continues_history || self.table.has_changes_beyond(&table, proposals.as_ref()))
+        {
             env.out.notices.push(Notice::RegistersReplaced { keys: self.table.keys() });
         }
 

@@ -12,6 +12,7 @@ use super::env::Env;
 use super::message::{Change, Entry, Outcome, ReplicaSet, Stamp, are_valid_sets};
 use crate::api::expect::Expect;
 use crate::api::register::{Fence, Register};
+use crate::base::id::Version;
 use crate::base::limits::{FENCES_MAX, LOCK_TOKENS, REGISTER_BYTES_MAX, REGISTERS_QUOTA_MAX};
 use crate::wire::Reader;
 
@@ -45,6 +46,15 @@ codec!(struct Table { origin, stamp, sets, evicted_token, fences, bytes, rows })
 
 fn row_bytes(key: &str, value: Option<&Vec<u8>>) -> usize {
     value.map_or(0, |value| ROW_BYTES + key.len() + value.len())
+}
+
+/// The latest entries of a table, which this process has proposed and not committed. No client has an
+/// acknowledgement of them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Proposals {
+    after: Stamp,
+    /// The versions that the entries have replaced or deleted.
+    overwritten: Vec<(String, Version)>,
 }
 
 impl Table {
@@ -108,19 +118,36 @@ impl Table {
     }
 
     /// Returns whether this copy evidently has changes that `next`, a copy with a later stamp, lacks. They
-    /// are usually uncommitted, but restored voters can also outvote acknowledged writes.
-    pub(super) fn has_changes_beyond(&self, next: &Self) -> bool {
-        let is_set_back = |(key, row): (&String, &Register)| {
-            next.rows.get(key).is_some_and(|replacement| replacement.version < row.version)
+    /// are usually uncommitted, but restored voters can also outvote acknowledged writes. The copy is judged
+    /// as it was before the `proposals`.
+    pub(super) fn has_changes_beyond(&self, next: &Self, proposals: Option<&Proposals>) -> bool {
+        let overwritten = proposals.into_iter().flat_map(|proposals| &proposals.overwritten);
+        let current = self.rows.iter().map(|(key, row)| (key, row.version));
+        let mut versions = current
+            .chain(overwritten.map(|(key, version)| (key, *version)))
+            .filter(|(_, version)| proposals.is_none_or(|proposals| *version <= proposals.after.version()));
+        let is_set_back = |(key, version): (&String, Version)| {
+            next.rows.get(key).is_some_and(|replacement| replacement.version < version)
         };
 
         // A missing key may also have been deleted since, so only the latest write counts.
-        let latest = self.rows.iter().max_by_key(|(_, row)| row.version);
+        let latest = versions.clone().max_by_key(|(_, version)| *version);
         let lacks_latest = latest.is_some_and(|(key, _)| !next.rows.contains_key(key));
 
-        let is_longer = next.stamp.index < self.stamp.index && !self.is_contained_in(next);
-        next.stamp.ballot != self.stamp.ballot
-            && (is_longer || lacks_latest || self.rows.iter().any(is_set_back))
+        let index = proposals.map_or(self.stamp, |proposals| proposals.after).index;
+        let is_longer = next.stamp.index < index && !self.is_contained_in(next);
+        next.stamp.ballot != self.stamp.ballot && (is_longer || lacks_latest || versions.any(is_set_back))
+    }
+
+    /// Adds an entry that is about to be applied to the `earlier` proposals.
+    pub(super) fn proposals_with(&self, earlier: Option<Proposals>, entry: &Entry) -> Proposals {
+        let mut proposals = earlier.unwrap_or(Proposals { after: self.stamp, overwritten: Vec::new() });
+        for change in &entry.changes {
+            if let Change::Row { key, .. } = change {
+                proposals.overwritten.extend(self.rows.get(key).map(|row| (key.clone(), row.version)));
+            }
+        }
+        proposals
     }
 
     /// Returns whether `next` has every value, deletion and fence of this copy. The entries that only this
@@ -302,10 +329,10 @@ mod tests {
         let next = common.after(2, &[put("other")]);
         let copy_with = |change| common.after(1, &[change, INTERNAL]);
 
-        assert!(!copy_with(INTERNAL).has_changes_beyond(&next));
+        assert!(!copy_with(INTERNAL).has_changes_beyond(&next, None));
         let fence = Change::Fence(Fence { lock: 7, token: LOCK_TOKENS });
         for change in [put("old"), put("new"), put("other"), delete("old"), fence] {
-            assert!(copy_with(change.clone()).has_changes_beyond(&next), "{change:?}");
+            assert!(copy_with(change.clone()).has_changes_beyond(&next, None), "{change:?}");
         }
     }
 }

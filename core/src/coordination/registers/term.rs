@@ -177,7 +177,7 @@ impl Term {
 
         self.needs_entry = false;
         self.rounds.push(entry.clone(), env.now);
-        replica.apply(entry, env.limits);
+        replica.propose(entry, env.limits);
     }
 
     fn start_round(&mut self, replica: &Replica, env: &Env<'_>) {

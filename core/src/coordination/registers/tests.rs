@@ -13,6 +13,7 @@ mod prior_use;
 mod random;
 mod requests;
 mod retries;
+mod timeouts;
 mod voters;
 
 use std::string::String;

@@ -13,7 +13,7 @@ use crate::membership::swim::Membership;
 /// A read-only view of the roster and the quorum state, returned by [`Node::quorum`](crate::Node::quorum).
 #[derive(Clone, Copy, Debug)]
 pub struct View<'a> {
-    pub(super) quorum: &'a Quorum,
+    pub(crate) quorum: &'a Quorum,
     pub(super) membership: &'a Membership,
 }
 
@@ -159,6 +159,27 @@ impl<'a> View<'a> {
             let has_roster = id == self.quorum.rosters.local.me || peers.roster_ref(id).version >= version;
             (holders + usize::from(has_roster), live + 1)
         })
+    }
+
+    /// Returns whether voters run that have not confirmed the roster, and the others that run are no
+    /// majority.
+    #[must_use]
+    pub fn needs_unconfirmed_voters(self) -> bool {
+        let local = &self.quorum.rosters.local;
+        let peers = self.membership.peers();
+        let voters = || self.roster().into_iter().flat_map(Roster::voters).map(|(id, _)| id);
+        let running = || voters().filter(|id| *id == local.me || peers.live_addr(*id).is_some());
+
+        // An unconfirmed member advertises no roster.
+        let is_confirmed = |id: &NodeId| {
+            if *id == local.me {
+                local.is_confirmed
+            } else {
+                peers.roster_ref(*id).version != RosterVersion::NONE
+            }
+        };
+        let confirmed = running().filter(is_confirmed).count();
+        confirmed < running().count() && 2 * confirmed <= voters().count()
     }
 
     /// Returns whether a roster that this node has made is still current, and has yet to reach its voters.

@@ -6,6 +6,7 @@
 //! [`link_flags`] (hiding members with bad links).
 
 mod backoff;
+mod calls;
 pub(super) mod damping;
 mod health;
 pub(super) mod link_flags;

@@ -13,7 +13,7 @@ use super::table::Entry;
 use super::view::view;
 use super::{Members, Membership};
 use crate::api::boot::Phase;
-use crate::api::config::Config;
+use crate::api::config::{Config, LEASE_DIGEST_MASK, grant_of_preset};
 use crate::api::error::Rejected;
 use crate::api::estimate::Estimate;
 use crate::api::life::Life;
@@ -106,7 +106,17 @@ impl<'a> Peers<'a> {
     pub(crate) fn has_other_lease(self, id: NodeId) -> bool {
         let Members { local, table, .. } = &self.membership.members;
         let profile = table.get(id).and_then(Entry::profile);
-        profile.is_some_and(|profile| (profile.shared_digest() ^ local.shared()) & 0xffff != 0)
+        profile.is_some_and(|profile| (profile.shared_digest() ^ local.shared()) & LEASE_DIGEST_MASK != 0)
+    }
+
+    /// Returns how long a member honours a lease, if its record shows that. For an earlier release, it is
+    /// known only if it is that of a preset, and differs from this node's.
+    pub(crate) fn grant_of(self, id: NodeId) -> Option<Duration> {
+        let profile = self.membership.members.table.get(id)?.profile()?;
+        match profile.grant() {
+            None if self.has_other_lease(id) => grant_of_preset(profile.shared_digest()),
+            advertised => advertised,
+        }
     }
 
     /// Returns an earlier process that a member has declared ended. The member may be this node (rule E28).

@@ -2,6 +2,8 @@
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "the other layers handle the remaining events")]
 
+use core::time::Duration;
+
 use super::layers::{CoordinationLayer, Present};
 use super::leave::{Leave, LeaveStep};
 use super::upper::UpperLayers;
@@ -11,9 +13,11 @@ use crate::api::command::{Answer, Command};
 use crate::api::config::ElectionMode;
 use crate::api::error::{ConfigError, Rejected};
 use crate::base::id::Slot;
+use crate::coordination::admin::{self, Admin};
+use crate::coordination::registers;
 use crate::coordination::requests::Destination;
 use crate::coordination::shards::{Services, Shards};
-use crate::membership::quorum::{Evidence, RegisterInput, RosterChange};
+use crate::membership::quorum::{Evidence, RosterChange};
 use crate::membership::swim::Peers;
 use crate::transport::context::{Ctx, Signal};
 use crate::transport::reconcile::Peer;
@@ -46,7 +50,10 @@ impl CoordinationLayer for Present {
             Command::ChangeRosterChecked(change) => {
                 upper.change_roster(change, Evidence::RollCall, peers, cx)
             }
-            Command::Administer(request) => node.start_procedure(request, cx),
+            Command::Administer(request) => {
+                let (admin, mut services) = node.admin_services(cx);
+                admin.start_procedure(request, &mut services, cx)
+            }
             Command::SetPriority(priority) => {
                 upper.election.set_candidacy(|candidacy| candidacy.priority = priority, peers, cx)
             }
@@ -72,7 +79,11 @@ impl CoordinationLayer for Present {
             }
             Command::Register(request) => {
                 upper.quorum.require_lock_support(peers, cx)?;
-                upper.registers.submit(request, cx)
+                upper.registers.submit(request, Duration::MAX, cx)
+            }
+            Command::RegisterWithin { request, within } => {
+                upper.quorum.require_lock_support(peers, cx)?;
+                upper.registers.submit(request, within, cx)
             }
             Command::RecoverRegisters(source) => {
                 upper.quorum.require_lock_support(peers, cx)?;
@@ -137,13 +148,18 @@ impl CoordinationLayer for Present {
             }
             Signal::MemberLeft(id) => {
                 upper.election.on_member_left(id, peers, cx);
-                upper.expire_locks(cx).on_member_left(id, peers, cx);
+                if !upper.quorum.rosters.local.may_be_dormant(id, peers.roster_ref(id).version) {
+                    upper.expire_locks(cx).on_member_left(id, peers, cx);
+                }
             }
             Signal::GenerationReplaced => upper.expire_locks(cx).on_generation_replaced(cx),
             Signal::TokenUsed(token) => upper.election.on_token_used(token, peers, cx),
             Signal::Fenced(fence) => upper.expire_locks(cx).on_fenced(fence, cx),
             Signal::HandOver(successor) => upper.hand_over(successor, peers, cx),
             Signal::TrialAsked { leader, ticket } => upper.election.on_trial_asked(leader, ticket, peers, cx),
+            Signal::CallAnswered { author, seq, helper } => {
+                upper.admin.on_call_answered(author, seq, helper, cx.now)
+            }
             Signal::RollCall => {
                 upper.election.call_roll(peers, cx);
                 upper.registers.call_roll();
@@ -175,6 +191,7 @@ impl CoordinationLayer for Present {
         let peers = node.membership.peers();
         let upper = node.upper.get_mut();
         if matches!(slot, Slot::Ballot | Slot::Lease) {
+            upper.admin.on_stored(cx.now);
             return upper.election.on_stored(slot, serial, peers, cx);
         }
 
@@ -210,7 +227,24 @@ impl CoordinationLayer for Present {
     }
 
     fn advance_admin(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) -> Work {
-        node.advance_admin(cx)
+        let upper = node.upper.get();
+        if upper.admin.is_idle() && !upper.requests.has_admin_work() {
+            return Work::Done;
+        }
+
+        let (admin, mut services) = node.admin_services(cx);
+        let mut has_changed = admin.advance_procedures(&mut services, cx);
+        has_changed |= admin.take_requests(&mut services, cx);
+
+        let readiness = admin.needs_readiness(cx.now).then(|| node.readiness(cx.config, cx.now, cx.now));
+        let (admin, mut services) = node.admin_services(cx);
+        has_changed |= admin.advance_jobs(readiness, &mut services, cx);
+
+        // The results go out first, because a new roster can make this node dormant.
+        if has_changed {
+            node.route_requests(cx);
+        }
+        Work::pending_if(has_changed)
     }
 
     fn step_down(&self, upper: &mut UpperLayers, peers: Peers<'_>, cx: &mut Ctx<'_>) {
@@ -296,6 +330,10 @@ impl Subsystems {
         }
     }
 
+    fn admin_services(&mut self, cx: &Ctx<'_>) -> (&mut Admin, admin::Services<'_>) {
+        self.upper.get_mut().admin_services(&mut self.membership, self.unconfirmed.overdue(cx.now))
+    }
+
     fn with_active_shards(
         &mut self,
         call: fn(&mut Shards, &mut Services<'_>, &mut Ctx<'_>),
@@ -357,7 +395,7 @@ impl Subsystems {
 }
 
 impl UpperLayers {
-    pub(super) fn change_roster(
+    fn change_roster(
         &mut self,
         change: RosterChange,
         evidence: Evidence,
@@ -370,14 +408,9 @@ impl UpperLayers {
 
     /// Passes the replica set of the registers to the roster, which may be about to change.
     fn pass_replicas_to_roster(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
-        let me = self.quorum.rosters.local.me;
-        let is_replica = peers.gives_up_vote(me).then(|| self.registers.replica_set().contains(&me));
-        let replicas = self.lease(cx).map(|_| {
-            let (registers, services) = self.register_services(peers);
-            registers.replicas(services, cx.config, cx.now)
-        });
-
-        self.quorum.rosters.on_register_input(RegisterInput { is_replica, replicas });
+        let (registers, services) = self.register_services(peers);
+        let input = registers::View { registers, services }.roster_input(cx);
+        self.quorum.rosters.on_register_input(input);
     }
 
     fn lock(

@@ -23,6 +23,7 @@ pub(crate) struct SmallSlot {
     state: State,
     /// The serial number of the latest write.
     serial: u64,
+    confirmed_serial: u64,
     /// Whether the driver restores this slot. Otherwise it may never confirm a write, so nothing waits for one.
     is_supported: bool,
 }
@@ -35,6 +36,7 @@ impl SmallSlot {
             bytes: bytes.unwrap_or_default().to_vec(),
             state: State::Durable,
             serial: 0,
+            confirmed_serial: 0,
             is_supported: bytes.is_some(),
         }
     }
@@ -65,7 +67,31 @@ impl SmallSlot {
         }
     }
 
+    /// Writes the same content again, unless a needed write is in flight. Returns the serial number to wait
+    /// for.
+    ///
+    /// The slot does not become pending, so a failed disk delays nothing that it would not have delayed
+    /// anyway.
+    pub(crate) fn rewrite(&mut self, cx: &mut Ctx<'_>) -> u64 {
+        if !self.is_supported || self.bytes.is_empty() {
+            return 0;
+        }
+
+        if self.state != State::Writing {
+            self.serial += 1;
+            cx.out.store(self.slot, self.serial, &self.bytes);
+        }
+        self.serial
+    }
+
+    pub(crate) const fn has_written(&self, serial: u64) -> bool {
+        serial <= self.confirmed_serial
+    }
+
     pub(crate) fn on_stored(&mut self, serial: u64) {
+        if serial <= self.serial {
+            self.confirmed_serial = self.confirmed_serial.max(serial);
+        }
         if self.state == State::Writing && serial == self.serial {
             self.state = State::Durable;
         }

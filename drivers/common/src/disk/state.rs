@@ -12,6 +12,7 @@
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use bruit_core::state_file::{self, Damage};
@@ -208,6 +209,8 @@ pub struct StateDir {
     /// The slots whose damaged files could not be renamed. They are treated as missing.
     ignored: Vec<Slot>,
     register_repair: Repair,
+    /// Whether the directory had a replaced copy of the registers when it was last listed.
+    has_register_archive: AtomicBool,
     fs: Arc<dyn FileSystem>,
     locks: Mutex<HeldLocks>,
     note: NoteStatus,
@@ -239,6 +242,7 @@ impl StateDir {
             unwritten: Vec::new(),
             ignored: Vec::new(),
             register_repair: Repair::default(),
+            has_register_archive: AtomicBool::new(false),
             fs,
             locks: Mutex::new(HeldLocks::new(lock)),
             note: NoteStatus::default(),

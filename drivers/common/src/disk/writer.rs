@@ -140,6 +140,11 @@ impl Writer {
 
     /// Updates the lock file, and rewrites deleted files. If that keeps failing, only the first error is reported.
     fn check_files(&mut self) {
+        // An operator ends the health warning by moving the archive away.
+        if self.lane == Lane::General && self.dir.has_register_archive() {
+            self.dir.find_register_archive();
+        }
+
         let withdrawal = self.dir.withdraw_note_if_due();
         let result = self.dir.ensure_locked().and_then(|()| {
             let log = self.registers.as_mut().map_or(Ok(()), |writer| writer.rewrite_missing(&self.dir));

@@ -96,6 +96,8 @@ impl Driver {
 
         let wall_nanos = self.environment.calendar_nanos();
         let mut warnings = health::of(&self.node, self.clock.now(), wall_nanos, &self.monitoring.voters);
+        let dir = self.store.as_ref().and_then(|store| store.dir.as_ref());
+        warnings.extend(dir.is_some_and(|dir| dir.has_register_archive()).then(health::register_archive));
         warnings.extend(self.runtime_blocked_for().map(health::blocked_runtime));
         warnings
     }

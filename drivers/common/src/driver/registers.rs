@@ -3,7 +3,7 @@
 
 #![cfg_attr(not(feature = "udp"), allow(dead_code, reason = "only the UDP drivers start requests"))]
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bruit_core::election::Leadership::{Following, Leading};
@@ -33,6 +33,8 @@ enum CallKind {
 #[derive(Debug)]
 struct Caller {
     kind: CallKind,
+    /// The end of the timeout, if the caller has chosen one.
+    waits_until: Option<Time>,
     sender: ResultSender<RegisterResponse, RegisterError>,
 }
 
@@ -63,8 +65,11 @@ struct QueuedRequest {
 
 #[derive(Debug, Default)]
 pub(super) struct RegisterCallers {
-    /// The requests that the node has no capacity for, oldest first.
-    queue: VecDeque<QueuedRequest>,
+    /// The requests that the node has no capacity for, by their serial numbers.
+    queue: BTreeMap<u64, QueuedRequest>,
+    last_serial: u64,
+    /// The deadlines and serial numbers of the queued requests with a timeout of their own.
+    timeouts: BTreeSet<(Time, u64)>,
     /// The caller of the command that the node is handling. The id and the result can arrive in that same
     /// step.
     awaiting_id: Option<Caller>,
@@ -80,8 +85,32 @@ impl RegisterCallers {
         }
     }
 
+    /// Returns whether a notice has the result of a request that the driver has submitted.
+    pub(super) fn awaits(&self, notice: &Notice<'_>) -> bool {
+        matches!(notice, Notice::Register { id, .. } if self.in_flight.contains_key(id))
+    }
+
     pub(super) fn next_deadline(&self) -> Option<Time> {
-        self.queue.front().map(|oldest| oldest.delayed_until.unwrap_or(oldest.deadline))
+        let oldest = self.queue.values().next()?;
+        let timeout = self.timeouts.first().map_or(Time::MAX, |(deadline, _)| *deadline);
+        Some(oldest.delayed_until.unwrap_or(oldest.deadline).min(timeout))
+    }
+
+    /// Removes a request that has timed out, or else the oldest one if the node has room for it.
+    fn pop_due(&mut self, has_room: bool, timeout: Duration, now: Time) -> Option<QueuedRequest> {
+        let (&oldest_serial, oldest) = self.queue.iter_mut().next()?;
+        if oldest.delayed_until.take_if(|until| *until <= now).is_some()
+            && oldest.caller.waits_until.is_none()
+        {
+            oldest.deadline = now + timeout;
+        }
+        let is_oldest_due = oldest.delayed_until.is_none() && (has_room || oldest.deadline <= now);
+
+        let timed_out = self.timeouts.first().filter(|(deadline, _)| *deadline <= now);
+        let serial = timed_out.map(|(_, serial)| *serial).or(is_oldest_due.then_some(oldest_serial))?;
+        let queued = self.queue.remove(&serial)?;
+        self.timeouts.remove(&(queued.deadline, serial));
+        Some(queued)
     }
 
     /// Fails all requests, because the node handles no further events.
@@ -92,7 +121,8 @@ impl RegisterCallers {
             let kind = if matches!(caller.kind, CallKind::Read) { stopped() } else { ErrorKind::Unknown };
             caller.fail(kind.into());
         }
-        for queued in self.queue.drain(..) {
+        self.timeouts.clear();
+        for queued in std::mem::take(&mut self.queue).into_values() {
             queued.caller.fail(stopped().into());
         }
     }
@@ -103,6 +133,15 @@ impl Driver {
     pub(crate) fn start_register_request(
         &mut self,
         request: RegisterRequest,
+        out: &mut Outbox,
+    ) -> RegisterCall {
+        self.start_register_request_within(request, None, out)
+    }
+
+    pub(crate) fn start_register_request_within(
+        &mut self,
+        request: RegisterRequest,
+        timeout: Option<Duration>,
         out: &mut Outbox,
     ) -> RegisterCall {
         let checked = if self.is_stopped() { Err(Rejected::Stopped) } else { request.validate() };
@@ -116,7 +155,8 @@ impl Driver {
             _ => CallKind::Write,
         };
         let (sender, call) = RegisterCall::channel();
-        self.queue_register_request(request, Caller { kind, sender });
+        let waits_until = timeout.map(|timeout| self.clock.now() + timeout.min(self.register_timeout()));
+        self.queue_register_request(request, Caller { kind, waits_until, sender });
         self.submit_queued_register_requests(out);
         call
     }
@@ -124,7 +164,7 @@ impl Driver {
     /// Starts a recovery. It bypasses the queue, whose requests may be waiting for this recovery.
     pub(crate) fn start_register_recovery(&mut self, source: Recovery, out: &mut Outbox) -> RegisterCall {
         let (sender, call) = RegisterCall::channel();
-        let caller = Caller { kind: CallKind::Write, sender };
+        let caller = Caller { kind: CallKind::Write, waits_until: None, sender };
         self.submit_register_command(Command::RecoverRegisters(source), caller, out);
         self.submit_queued_register_requests(out);
         call
@@ -140,10 +180,19 @@ impl Driver {
     }
 
     fn queue_register_request(&mut self, request: RegisterRequest, caller: Caller) {
-        let deadline = self.clock.now() + self.register_timeout();
-        let delay = self.environment.simulator().and_then(Simulator::request_delay);
-        let delayed_until = delay.map(|delay| self.clock.now() + delay);
-        self.register_callers.queue.push_back(QueuedRequest { request, caller, deadline, delayed_until });
+        let now = self.clock.now();
+        let delayed_until =
+            self.environment.simulator().and_then(Simulator::request_delay).map(|delay| now + delay);
+
+        // Half of a caller's time is kept for the node, or an overloaded queue would submit only hopeless
+        // requests.
+        let halfway = caller.waits_until.map(|until| now + until.since(now) / 2);
+        let deadline = halfway.unwrap_or(now + self.register_timeout());
+
+        let callers = &mut self.register_callers;
+        callers.last_serial += 1;
+        callers.timeouts.extend(halfway.map(|deadline| (deadline, callers.last_serial)));
+        callers.queue.insert(callers.last_serial, QueuedRequest { request, caller, deadline, delayed_until });
     }
 
     /// Fails the queued requests that have timed out, and submits those that the node has capacity for.
@@ -152,25 +201,31 @@ impl Driver {
             return;
         }
 
-        while let Some(mut queued) = self.register_callers.queue.pop_front() {
-            if queued.delayed_until.take_if(|until| *until <= self.clock.now()).is_some() {
-                queued.deadline = self.clock.now() + self.register_timeout();
-            } else if queued.delayed_until.is_some() {
-                return self.register_callers.queue.push_front(queued);
+        while !self.register_callers.queue.is_empty() {
+            let now = self.clock.now();
+            let has_room = self.node.registers().pending() < REGISTER_REQUESTS_MAX;
+            let Some(QueuedRequest { request, caller, deadline, .. }) =
+                self.register_callers.pop_due(has_room, self.register_timeout(), now)
+            else {
+                return;
+            };
+
+            if deadline <= now {
+                caller.fail(self.queue_timeout_error());
+                continue;
             }
 
-            if queued.deadline <= self.clock.now() {
-                queued.caller.fail(self.queue_timeout_error());
-            } else if self.node.registers().pending() < REGISTER_REQUESTS_MAX {
-                self.submit_register_command(Command::Register(queued.request), queued.caller, out);
-            } else {
-                return self.register_callers.queue.push_front(queued);
-            }
+            let command = match caller.waits_until {
+                Some(until) => Command::RegisterWithin { request, within: until.since(now) },
+                None => Command::Register(request),
+            };
+            self.submit_register_command(command, caller, out);
         }
     }
 
     fn queue_timeout_error(&self) -> RegisterError {
-        if self.node.registers().state() != Some(RegisterState::Serving) {
+        let registers = self.node.registers();
+        if registers.state() != Some(RegisterState::Serving) || registers.pending() < REGISTER_REQUESTS_MAX {
             let state = self.stalled_register_state();
             return RegisterError::with_member_names(ErrorKind::Unavailable(state), &self.node);
         }
@@ -220,8 +275,14 @@ impl Driver {
 
         match (result, caller) {
             (Ok(response), caller) => caller.sender.send(Ok(response)),
-            (Err(ErrorKind::Unknown), Caller { kind: CallKind::FencedRead(request), sender }) => {
-                self.queue_register_request(request, Caller { kind: CallKind::RepeatedFencedRead, sender });
+            (
+                Err(ErrorKind::Unknown),
+                Caller { kind: CallKind::FencedRead(request), waits_until, sender },
+            ) => {
+                self.queue_register_request(
+                    request,
+                    Caller { kind: CallKind::RepeatedFencedRead, waits_until, sender },
+                );
             }
             (Err(kind), caller) => caller.fail(RegisterError::with_member_names(kind, &self.node)),
         }

@@ -17,7 +17,7 @@ pub const REGISTER_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const CONFLICT_DELAY_INITIAL: Duration = Duration::from_millis(4);
 const CONFLICT_DELAY_MAX: Duration = Duration::from_millis(500);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Fencing {
     Off,
     On(Fence),
@@ -39,13 +39,14 @@ pub struct UpdateConflicts {
 pub struct RegisterClient<W: WakeUp> {
     shared: Arc<Shared<W>>,
     fencing: Fencing,
+    timeout: Option<Duration>,
 }
 
 impl<W: WakeUp> RegisterClient<W> {
     /// Creates a client without a fence.
     #[must_use]
     pub fn new(shared: &Arc<Shared<W>>) -> Self {
-        Self { shared: Arc::clone(shared), fencing: Fencing::Off }
+        Self { shared: Arc::clone(shared), fencing: Fencing::Off, timeout: None }
     }
 
     /// Creates a client for the holder of a lock. Without a token, all its requests fail.
@@ -54,13 +55,19 @@ impl<W: WakeUp> RegisterClient<W> {
             Some(token) => Fencing::On(Fence::lock(name, token)),
             None => Fencing::LockNotHeld(name.to_owned()),
         };
-        Self { shared: Arc::clone(shared), fencing }
+        Self { shared: Arc::clone(shared), fencing, timeout: None }
     }
 
     /// Creates a client of the same node with this fence.
     #[must_use]
     pub fn fenced(&self, fence: Fence) -> Self {
-        Self { shared: Arc::clone(&self.shared), fencing: Fencing::On(fence) }
+        Self { shared: Arc::clone(&self.shared), fencing: Fencing::On(fence), timeout: self.timeout }
+    }
+
+    /// Creates a client of the same node whose requests end within `timeout`.
+    #[must_use]
+    pub fn within(&self, timeout: Duration) -> Self {
+        Self { shared: Arc::clone(&self.shared), fencing: self.fencing.clone(), timeout: Some(timeout) }
     }
 
     /// Starts a request, with this client's fence if it has one.
@@ -76,7 +83,7 @@ impl<W: WakeUp> RegisterClient<W> {
                 return RegisterCall::failed(RegisterError::new(ErrorKind::Fenced { by: u64::MAX }, message));
             }
         };
-        self.shared.change(|driver, out| driver.start_register_request(request, out))
+        self.shared.change(|driver, out| driver.start_register_request_within(request, self.timeout, out))
     }
 
     /// Starts a recovery.

@@ -40,8 +40,7 @@ pub const NO_VOTERS_YET: &str = "there are no voters yet";
 
 /// The remedy for voters whose roster no majority confirms.
 pub const UNCONFIRMED_REMEDY: &str = "check that all voters run and reach each other. Only if half or more of \
-    them have lost their disks, or a crash of 0.1.5 or earlier has interrupted the first start, run `bruit \
-    roster set FILE --force` on one member";
+    them have lost their disks, stop those, and run `bruit recover` with the names of the others";
 
 /// A condition that needs an operator's attention, although the member may be ready.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -216,6 +215,13 @@ pub(crate) fn blocked_runtime(time: Duration) -> HealthWarning {
         span(time)
     );
     HealthWarning::new(WarningId::RuntimeBlocked, text)
+}
+
+/// The warning that the state directory has a copy of the registers that was replaced.
+pub(crate) fn register_archive() -> HealthWarning {
+    let text = "registers archived: the state directory has a replaced copy, which may contain writes that the \
+                cluster has lost; inspect it with `bruit archived`, and then move registers*.replaced-* elsewhere";
+    HealthWarning::new(WarningId::RegisterArchive, text.to_owned())
 }
 
 /// Returns the reason why a member is not ready, as a warning for the log. Other events already log the quorum,
@@ -439,11 +445,8 @@ pub fn unconfirmed_warning(node: &Node, now: Time) -> Option<String> {
         return None;
     }
 
-    // An unconfirmed member advertises no roster. During the wait after a start, that is no sign of a fault.
-    let (holders, live) = node.quorum().holders();
-    let readiness = node.readiness(now);
-    let is_blocked =
-        readiness == Readiness::Unconfirmed || holders < live && readiness != Readiness::Abstaining;
+    // During the wait after a start, an unconfirmed voter is no sign of a fault.
+    let is_blocked = node.quorum().needs_unconfirmed_voters() && node.readiness(now) != Readiness::Abstaining;
 
     // Every new cluster passes through this state, and its operator must not be told to force anything.
     let remedy = if now.since(Time::ZERO) < node.config().election.lease * 2 {

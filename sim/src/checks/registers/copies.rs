@@ -119,15 +119,19 @@ impl Check<CheckContext<'_>> for KeptCopies {
 
         match *event {
             Happening::Command {
-                command: command @ (Command::Register(_) | Command::RecoverRegisters(_)),
+                command:
+                    command @ (Command::Register(_)
+                    | Command::RegisterWithin { .. }
+                    | Command::RecoverRegisters(_)),
                 ..
             } => {
                 self.submitted = Some(command.clone());
             }
             Happening::Answered { node, answer } => match (self.submitted.take(), answer) {
-                (Some(Command::Register(request)), Ok(Answer::Requested(id))) => {
-                    self.on_accepted(node, *id, request)
-                }
+                (
+                    Some(Command::Register(request) | Command::RegisterWithin { request, .. }),
+                    Ok(Answer::Requested(id)),
+                ) => self.on_accepted(node, *id, request),
                 // An application's own request is not in the trace, and may overwrite any key.
                 (None, Ok(Answer::Requested(_))) => self.has_stopped = true,
                 _ => {}

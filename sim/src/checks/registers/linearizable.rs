@@ -158,13 +158,19 @@ impl Check<CheckContext<'_>> for Linearizable {
 
         match *event {
             Happening::Command {
-                command: command @ (Command::Register(_) | Command::RecoverRegisters(_)),
+                command:
+                    command @ (Command::Register(_)
+                    | Command::RegisterWithin { .. }
+                    | Command::RecoverRegisters(_)),
                 ..
             } => {
                 self.submitted = Some(command.clone());
             }
             Happening::Answered { node, answer } => match (self.submitted.take(), answer) {
-                (Some(Command::Register(request)), Ok(Answer::Requested(id))) => {
+                (
+                    Some(Command::Register(request) | Command::RegisterWithin { request, .. }),
+                    Ok(Answer::Requested(id)),
+                ) => {
                     self.on_accepted(node, *id, request, cx);
                 }
                 // The trace does not contain the requests that an application submits itself.

@@ -67,7 +67,10 @@ impl OneResult {
 impl Check<CheckContext<'_>> for OneResult {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
-            Happening::Command { command: Command::Register(request), .. } => {
+            Happening::Command {
+                command: Command::Register(request) | Command::RegisterWithin { request, .. },
+                ..
+            } => {
                 self.is_submitting_single_key = request.op != RegisterOp::List;
             }
             Happening::Answered { node, answer } => {

@@ -1,6 +1,8 @@
 //! Plans in which persistent voters go through the manual's procedures: the first start, a change of the
-//! voters, a force, and a change of the lease. No disk or member is lost, so the oracle's operator may not
-//! force a roster.
+//! voters, a force, a change of the lease, and the [guarded](guards) ones. No majority is lost, so the
+//! oracle's operator may not force a roster.
+
+mod guards;
 
 use core::time::Duration;
 
@@ -30,6 +32,12 @@ pub(in crate::faults) fn plan(seed: u64) -> Plan {
     let mut builder = Builder::with_persistent_voters(seed, voters, random);
 
     builder.first_start(voters);
+    if voters >= 3 && Random::of(seed, Purpose::Mixed, 10).chance(400_000) {
+        builder.guarded_procedure(voters);
+        builder.plan.acts.sort_by_key(|act| act.at);
+        return builder.plan;
+    }
+
     for _ in 0..builder.number(1, 2) {
         match builder.random.below(7) {
             0..2 => voters = builder.voter_change(voters),
@@ -40,6 +48,8 @@ pub(in crate::faults) fn plan(seed: u64) -> Plan {
     }
     if builder.random.chance(300_000) {
         builder.addition_of_unfit_voter();
+    } else if voters >= 2 && builder.random.chance(600_000) {
+        builder.missed_broadcast();
     }
 
     builder.plan.acts.sort_by_key(|act| act.at);

@@ -2,6 +2,8 @@
 
 use core::time::Duration;
 
+use bruit_core::Command;
+use bruit_core::registers::RegisterRequest;
 use serde_json::json;
 
 use super::lasting::LASTING_LEASES;
@@ -66,6 +68,22 @@ impl Builder {
         let key = format!("once{}", self.plan.acts.len());
         let action = RegisterAction::Put;
         self.act(at, Op::Register { node, action, key, bytes: 24, if_unchanged: false, fence: None });
+    }
+
+    /// Adds a burst of writes to one key with short timeouts, if the plan uses registers.
+    pub(super) fn impatient_writes(&mut self) {
+        self.random = Random::of(self.plan.seed, Purpose::Mixed, 11);
+        let Some(first) = self.plan.acts.iter().find(|act| matches!(act.op, Op::Register { .. })) else {
+            return;
+        };
+
+        let at = self.duration(first.at, self.plan.safety.max(first.at));
+        let node = self.node();
+        for number in 0..self.number(0, 8) {
+            let request = RegisterRequest::put("impatient", number.to_string());
+            let within = Duration::from_millis(1 << self.number(0, 10));
+            self.act(at, Op::Command { node, command: Command::RegisterWithin { request, within } });
+        }
     }
 
     fn register_settings(&mut self) {

@@ -62,7 +62,11 @@ impl Op {
             | Self::ShardWeight { node, .. }
             | Self::ShardRequest { node, .. }
             | Self::CancelRequests { node }
-            | Self::Expect { that: Assertion::Holds { node, .. } | Assertion::Leads(node), .. }
+            | Self::StopIfApproved { node, .. }
+            | Self::Expect {
+                that: Assertion::Holds { node, .. } | Assertion::Leads(node) | Assertion::Votes(node),
+                ..
+            }
             | Self::Replace { former: node }
             | Self::Spawn { through: Some(node), .. }
             | Self::CrashLoop { node: Some(node), .. }

@@ -108,4 +108,5 @@ names! {
     Arrive => "arrive",
     Depart => "depart",
     CancelRequests => "cancel-requests",
+    StopIfApproved => "stop-if-approved",
 }

@@ -1,5 +1,7 @@
 //! Ordinary procedures on persistent voters: the first start, a new voter, a new lease, and a restart.
 
+mod guards;
+
 use core::time::Duration;
 
 use super::{config, voters};
@@ -11,13 +13,13 @@ use crate::api::error::Rejected;
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::WALL_CLOCK_END;
 use crate::base::time::Time;
+use crate::coordination::admin::{AdminError, AdminOp, AdminRequest, AdminResponse};
 use crate::coordination::registers::{RegisterError, RegisterRequest, RegisterResponse};
 use crate::lan::{Lan, addr};
 use crate::membership::quorum::{RosterChange, Voters};
 use crate::node::Node;
 use crate::node::readiness::Readiness;
 use crate::node::subsystems::Layers;
-use crate::node::subsystems::admin::{AdminError, AdminOp, AdminRequest, AdminResponse};
 use crate::wire::Kind;
 
 const FAST_LEASE: Duration = Duration::from_millis(1_250);

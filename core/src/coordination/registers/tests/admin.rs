@@ -10,10 +10,10 @@ use crate::api::command::{Answer, Command};
 use crate::api::error::Rejected;
 use crate::api::event::Event;
 use crate::base::id::NodeId;
+use crate::coordination::admin::{AdminError, AdminOp, AdminRequest, AdminResponse};
 use crate::coordination::registers::Recovery;
 use crate::coordination::requests::RequestId;
 use crate::membership::quorum::RosterChange;
-use crate::node::subsystems::admin::{AdminError, AdminOp, AdminRequest, AdminResponse};
 
 type AdminResult = Result<AdminResponse, AdminError>;
 

@@ -221,3 +221,21 @@ fn replica_without_a_reported_id_does_not_make_a_second_history_prevail() {
 
     assert_eq!(find_latest(&copies, &node_ids(&[1, 2, 3])), Finding::Undecided);
 }
+
+#[test]
+fn uncommitted_proposal_of_a_partitioned_leader_is_not_backed_up() {
+    for key in ["key", "new key"] {
+        let mut cluster = Cluster::new();
+        let leader = cluster.leader();
+        cluster.lan.side.insert(leader, 1);
+        assert!(cluster.execute(leader, Command::Register(RegisterRequest::put(key, "lost"))).is_err());
+        cluster.lan.run(10_000);
+        assert!(cluster.request(RegisterRequest::put("other", "value")).is_ok());
+
+        cluster.lan.side.clear();
+        cluster.lan.run(20_000);
+        assert!(cluster.lan.nodes[&leader].readiness(cluster.lan.now).is_ready());
+        let mut notices = cluster.lan.notices.iter();
+        assert!(!notices.any(|(_, notice)| matches!(notice, Notice::RegistersReplaced { .. })), "{key}");
+    }
+}

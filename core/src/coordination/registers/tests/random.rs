@@ -286,7 +286,7 @@ impl World {
     fn submit(&mut self, id: NodeId, request: RegisterRequest) {
         let deadline = self.now + REQUEST_TIMEOUT;
         let Some(protocol) = &mut self.host(id).protocol else { return };
-        let seq = protocol.client.submit(request.clone(), deadline);
+        let seq = protocol.client.submit(request.clone(), deadline, Duration::ZERO);
 
         self.event_count += 1;
         let boot = self.current_view.boots[&id];

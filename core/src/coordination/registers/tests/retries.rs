@@ -106,7 +106,7 @@ fn serving() -> Reply {
 /// Returns a client that has sent a request at time zero, and has polled for its result a second later.
 fn polling_client() -> Client {
     let mut client = Client::default();
-    client.submit(RegisterRequest::get("key"), Time::ZERO + REQUEST_TIMEOUT);
+    client.submit(RegisterRequest::get("key"), Time::ZERO + REQUEST_TIMEOUT, Duration::ZERO);
     step(0, |env| {
         client.reset_if_leader_changed(env);
         client.on_reply(LEADER, serving(), env);

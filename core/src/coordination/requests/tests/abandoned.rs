@@ -74,7 +74,12 @@ fn long_queue_of_callers_that_take_turns_keeps_its_order() {
         let request = cluster.take(OWNER).expect("a request waits");
         assert_eq!(Some(request.id), callers.pop_front());
 
-        cluster.run(WORK);
+        // A caller that gives up at the back of the queue has cost the others nothing.
+        let impatient = cluster.send(SENDER, "work");
+        cluster.run(WORK / 2);
+        cluster.lan.command(SENDER, Command::CancelRequest(impatient));
+
+        cluster.run(WORK / 2);
         cluster.reply(OWNER, request.id, RequestReply::Response(Vec::new()));
         callers.push_back(cluster.send(SENDER, "work"));
     }

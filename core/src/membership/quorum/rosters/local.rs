@@ -26,6 +26,18 @@ pub(crate) struct LocalRoster {
 }
 
 impl LocalRoster {
+    /// Returns whether a member with the roster `version` may have left only because its domain is inactive.
+    /// Its application has then not asked to leave, and may still rely on the deadlines of its locks
+    /// (rule E28).
+    pub(crate) fn may_be_dormant(&self, id: NodeId, version: RosterVersion) -> bool {
+        // Another version may have deactivated a domain that is active in this one.
+        let is_other_version = version != self.roster_ref.version;
+        self.roster.as_ref().is_some_and(|roster| {
+            let has_domain = roster.domain(id).is_some_and(|domain| !domain.is_empty());
+            roster.is_silent(id) || has_domain && is_other_version
+        })
+    }
+
     /// Restores the roster from its slot, if any. The roster starts unverified, because it may be stale.
     pub(super) fn new(me: NodeId, slot: Option<&[u8]>, generations: &Lives) -> Option<Self> {
         let Some(slot) = slot else {

@@ -68,6 +68,8 @@ pub(in crate::membership::swim) struct Prober {
     backoff: Backoff,
     pub(in crate::membership::swim) relays: Relays,
     pub(in crate::membership::swim) pings: Pings,
+    /// Until this time, an ack may respond to a call.
+    pub(super) reports_acks_until: Time,
 }
 
 /// A probe of this period.
@@ -105,7 +107,8 @@ impl Probe {
         if self.acks.path && is_published { ProbeAcks { record: true, path: false } } else { self.acks }
     }
 
-    /// Returns whether several helpers were asked, and none responded. One silent helper may have failed itself.
+    /// Returns whether several helpers were asked, and none responded. One silent helper may have failed
+    /// itself.
     const fn is_silent(self) -> bool {
         self.helpers > 1 && self.nacks == 0 && self.helper.is_none()
     }
@@ -600,6 +603,7 @@ impl Detector {
             cx.signals.push(Signal::AckRelayed(author));
         }
         self.on_probe_ack(members, author, seq, Some(helper));
+        self.report_ack(author, seq, Some(helper), cx);
         // The relayed ack may arrive after the probe has ended.
         self.remember_intermediary(members, helper, author);
         self.relay_ack(members, author, seq, helper, cx);
@@ -649,6 +653,7 @@ impl Membership {
 
         self.detector.on_probe_ack(&mut self.members, source.sender, seq, None);
         self.detector.complete_ping(&mut self.members, source.sender, seq, cx);
+        self.detector.report_ack(source.sender, seq, None, cx);
         if source.trust == Trust::Validated {
             if self.members.table.has_reachability_state() {
                 self.members.note_ack(source, cx);

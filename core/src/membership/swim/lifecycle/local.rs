@@ -3,6 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
+use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +26,7 @@ use crate::membership::swim::{Members, Membership, Reply, Source};
 use crate::transport::context::{Ctx, Signal};
 use crate::wire::{
     Accused, Candidacy, Capabilities, Capability, Founders, KeyIds, Record, RecordBuffer, RecordFields,
-    Trust, append_ended_boot,
+    Trust, append_ended_boot, append_grant,
 };
 
 /// The contents of the local record, and the identity of this process.
@@ -48,6 +49,8 @@ pub(in crate::membership::swim) struct LocalMember {
     name: String,
     zone: String,
     shared: u64,
+    /// How long this node honours a lease.
+    grant: Duration,
     protocol: (u8, u8),
     /// The roster that this node advertises.
     pub(in crate::membership::swim) roster_ref: RosterRef,
@@ -92,6 +95,7 @@ impl LocalMember {
             name: boot.name,
             zone: boot.zone,
             shared: config.shared_digest(),
+            grant: config.election.advertised_grant(),
             protocol: config.membership.protocol,
             roster_ref: RosterRef::NONE,
             candidacy: config.election.candidacy(),
@@ -155,6 +159,9 @@ impl LocalMember {
         self.roster_ref.append_to(&mut record);
         self.key_ids.append_to(&mut record);
         self.founders.append_to(&mut record);
+        if capabilities.contains(Capability::GrantsLeases) && capabilities.contains(Capability::Rehearsals) {
+            append_grant(self.grant, &mut record);
+        }
         if let Some(boot) = self.ended_boot {
             append_ended_boot(boot, &mut record);
         }

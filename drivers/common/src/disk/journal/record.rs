@@ -131,6 +131,7 @@ fn scopes(command: &Command) -> Vec<u32> {
             | Command::WriteIfChanged(_)
             | Command::KvIfChanged(_)
             | Command::Register(_)
+            | Command::RegisterWithin { .. }
             | Command::Respond { .. }
     ) {
         // Avoid the clone: these commands can be large, and contain no address.

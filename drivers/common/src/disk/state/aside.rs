@@ -4,12 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 
 use bruit_core::quorum::Roster;
 use bruit_core::registers::{Register, Salvage};
 use bruit_core::wire::{KvChanges, KvEntries, KvState, Segment};
 use bruit_core::{Boot, Config, ExtendedConfig, Layers, Node, NodeId, Slot, Time};
 
+use super::StateDir;
 use super::archive_names::{
     CLUSTER_SLOTS, REGISTER_FILES, REGISTER_SLOTS, WAL_FILE, archive_path, cluster_archive_tag,
     read_generations, tagged_path,
@@ -170,6 +172,19 @@ impl MergedKv {
                 self.latest.insert(item.key.to_owned(), (item.stamp, value));
             }
         }
+    }
+}
+
+impl StateDir {
+    /// Returns whether a replaced copy of the registers was found. The call does not touch the disk.
+    pub(crate) fn has_register_archive(&self) -> bool {
+        self.has_register_archive.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn find_register_archive(&self) {
+        let Ok(files) = self.fs.list(&self.path) else { return };
+        let mut tags = files.iter().filter_map(|file| archive_tag(file.to_str()?));
+        self.has_register_archive.store(tags.any(|tag| tag.starts_with("replaced-")), Ordering::Relaxed);
     }
 }
 

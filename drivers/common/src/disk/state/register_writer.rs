@@ -42,6 +42,7 @@ pub(crate) struct RegisterWriter {
 
 impl RegisterWriter {
     pub(crate) fn new(dir: &mut StateDir) -> Self {
+        dir.find_register_archive();
         Self {
             repair: std::mem::take(&mut dir.register_repair),
             log: None,
@@ -63,6 +64,7 @@ impl RegisterWriter {
             self.checkpoint(dir)?;
             self.backup_number = dir.keep_registers(replaced_tag, self.backup_number)? + 1;
             self.needs_backup = false;
+            dir.find_register_archive();
         }
 
         if slot == Slot::RegistersLog {

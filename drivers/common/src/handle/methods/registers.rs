@@ -33,6 +33,17 @@ macro_rules! register_methods {
             Self::new(self.client.fenced(fence))
         }
 
+        /// Returns a handle whose requests each end within `timeout`. It cannot extend `registers.timeout`.
+        ///
+        /// Use it instead of abandoning a call, which cancels nothing. A write that cannot be sent in time is
+        /// withdrawn, and fails as `Unavailable` or `Rejected`: it was not applied. Under overload that happens
+        /// early, so that the other writes still succeed. A sent write without a result fails as `Unknown`.
+        #[must_use]
+        #[doc(alias("timeout", "deadline"))]
+        pub fn within(&self, timeout: ::core::time::Duration) -> Self {
+            Self::new(self.client.within(timeout))
+        }
+
         /// Reads a register. The result reflects every write that has succeeded before this call, on any
         /// member.
         ///

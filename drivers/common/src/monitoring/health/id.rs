@@ -92,6 +92,8 @@ pub enum WarningId {
     Stopped,
     /// This member reports that its own link is bad.
     BadLink = 42,
+    /// The state directory has an archived copy of the registers.
+    RegisterArchive,
     /// The warning was decoded from the output of another release.
     // Serde needs this variant last, and its released discriminant must not change.
     #[default]
@@ -113,6 +115,7 @@ impl WarningId {
             | Self::VoterNotSeen => "voters",
             Self::RegistersUnavailable
             | Self::RegisterHistories
+            | Self::RegisterArchive
             | Self::RegistersNotDurable
             | Self::RegistersNearlyFull => "registers",
             Self::ClockSkew => "clock",

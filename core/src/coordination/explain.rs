@@ -6,29 +6,39 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use super::Subsystems;
 use crate::api::config::{Config, ElectionMode, ExtendedConfig};
 use crate::api::error::Rejected;
-use crate::base::id::{MemberState, NodeId};
+use crate::base::id::{MemberState, NodeId, Slot};
 use crate::base::text::join_names;
 use crate::base::time::Time;
-use crate::coordination::election::Leadership;
+use crate::coordination::election::{self, Leadership};
 use crate::coordination::registers::{History, RegisterError, RegisterState, View};
-use crate::membership::quorum::{NodeStatus, Reason, RegisterReplicas, Unfitness};
-use crate::transport::context::Ctx;
+use crate::membership::quorum::{self, NodeStatus, Quorum, Reason, RegisterReplicas, Unfitness};
+use crate::membership::swim::Membership;
 
 /// The state from which a message takes its names and its causes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Explainer<'a> {
-    pub(crate) subsystems: &'a Subsystems,
+    pub(crate) membership: &'a Membership,
+    pub(crate) quorum: &'a Quorum,
+    pub(crate) registers: View<'a>,
+    /// A slot whose write the driver should have confirmed by now.
+    pub(crate) overdue_write: Option<Slot>,
     pub(crate) config: &'a Config,
     pub(crate) extended: &'a ExtendedConfig,
     pub(crate) now: Time,
 }
 
 impl<'a> Explainer<'a> {
-    pub(super) const fn new(subsystems: &'a Subsystems, cx: &Ctx<'a>) -> Self {
-        Self { subsystems, config: cx.config, extended: cx.extended, now: cx.now }
+    const fn quorum_view(self) -> quorum::View<'a> {
+        self.quorum.view(self.membership)
+    }
+
+    fn leadership(self) -> Leadership {
+        let Self { membership, config, now, .. } = self;
+        let election = self.registers.services.election;
+        let quorum_state = self.quorum_view().quorum_state();
+        election::View { election, membership, config, quorum_state, now }.leadership()
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other variants need no context")]
@@ -36,18 +46,16 @@ impl<'a> Explainer<'a> {
         let text = rejected.describe(&|id| self.name_of(id));
         match rejected {
             Rejected::NotLeader => self.explain_not_leader(),
-            Rejected::RecoveryNeedsLeader => {
-                match self.subsystems.election_view(self.config, self.now).leadership() {
-                    Leadership::Following { leader, .. } => {
-                        format!("{text}: send the command to {}", self.name_of(leader))
-                    }
-                    _ => match self.missing_votes() {
-                        Some(missing) => format!("{text}, and there is none: {missing}"),
-                        None => format!("{text}, and none is elected yet"),
-                    },
+            Rejected::RecoveryNeedsLeader => match self.leadership() {
+                Leadership::Following { leader, .. } => {
+                    format!("{text}: send the command to {}", self.name_of(leader))
                 }
-            }
-            Rejected::CannotVote(id) => match Unfitness::of(*id, self.subsystems.membership.peers()) {
+                _ => match self.missing_votes() {
+                    Some(missing) => format!("{text}, and there is none: {missing}"),
+                    None => format!("{text}, and none is elected yet"),
+                },
+            },
+            Rejected::CannotVote(id) => match Unfitness::of(*id, self.membership.peers()) {
                 Some(cause) => format!("member cannot vote: {} {cause}", self.name_of(*id)),
                 None => format!("member cannot vote: {}", self.name_of(*id)),
             },
@@ -67,7 +75,7 @@ impl<'a> Explainer<'a> {
     }
 
     fn explain_trial(self) -> Option<String> {
-        let id = self.subsystems.upper.get().quorum.rosters.awaited_trial(self.config, self.now)?;
+        let id = self.quorum.rosters.awaited_trial(self.config, self.now)?;
         Some(format!(
             "no trial vote from {} yet: a new voter must have stored the roster, and must have ended the wait after \
              its start; check its log and its disk, and try again",
@@ -96,8 +104,8 @@ impl<'a> Explainer<'a> {
             if let Some(histories) = self.histories() {
                 return format!("recovery needed: {histories}");
             }
-            if !self.subsystems.register_view().has_copy() {
-                let evidence = if self.subsystems.register_view().is_in_use() {
+            if !self.registers.has_copy() {
+                let evidence = if self.registers.is_in_use() {
                     "the cluster has had registers"
                 } else {
                     "a former voter may have one"
@@ -118,8 +126,8 @@ impl<'a> Explainer<'a> {
     /// Explains why the registers wait for a minority of the voters, as a suffix for the description of that
     /// state.
     fn explain_needed_minority(self, missing: &[NodeId]) -> Option<String> {
-        let registers = self.subsystems.register_view();
-        let voters: Vec<NodeId> = self.subsystems.quorum_view().roster()?.usable_voters().collect();
+        let registers = self.registers;
+        let voters: Vec<NodeId> = self.quorum_view().roster()?.usable_voters().collect();
         let is_minority = 2 * missing.len() < voters.len() && missing.iter().all(|id| voters.contains(id));
         if !is_minority || !registers.has_copy() {
             return None;
@@ -150,17 +158,16 @@ impl<'a> Explainer<'a> {
     }
 
     pub(crate) fn histories(self) -> Option<String> {
-        let me = self.subsystems.membership.members.id();
-        let is_serving = self.subsystems.upper.get().election.leads(self.config, self.now).is_some()
-            && self.subsystems.register_view().state() == Some(RegisterState::Serving);
+        let me = self.membership.members.id();
+        let is_serving = self.registers.services.election.leads(self.config, self.now).is_some()
+            && self.registers.state() == Some(RegisterState::Serving);
 
         let describe = |history: &History| {
             let holders: Vec<String> = history.holders.iter().map(|id| self.name_of(*id)).collect();
             let served = if is_serving && history.holders.contains(&me) { ", served" } else { "" };
             format!("{:07x} on {} (version {}{served})", history.id, join_names(&holders), history.version)
         };
-        let histories: Vec<String> =
-            self.subsystems.register_view().histories().iter().map(describe).collect();
+        let histories: Vec<String> = self.registers.histories().iter().map(describe).collect();
 
         (!histories.is_empty()).then(|| {
             format!(
@@ -173,19 +180,17 @@ impl<'a> Explainer<'a> {
 
     /// Names the members for which the registers wait, if none of them votes or runs, as after a forced roster.
     pub(super) fn lost_former_voters(self) -> Option<String> {
-        let RegisterState::WaitingFor(missing) = self.subsystems.register_view().state()? else {
+        let RegisterState::WaitingFor(missing) = self.registers.state()? else {
             return None;
         };
-        let is_lost = |id: &NodeId| {
-            !self.subsystems.quorum_view().votes(*id)
-                && self.subsystems.membership.peers().live_addr(*id).is_none()
-        };
+        let is_lost =
+            |id: &NodeId| !self.quorum_view().votes(*id) && self.membership.peers().live_addr(*id).is_none();
         (!missing.is_empty() && missing.iter().all(is_lost)).then(|| self.names_of(&missing))
     }
 
     /// Explains why the registers delay a change of the voters, if they do.
     fn explain_unsettled_replicas(self) -> Option<String> {
-        let registers = self.subsystems.register_view();
+        let registers = self.registers;
         let state = registers.state().filter(|_| registers.is_in_use())?;
         if let Some(former) = self.lost_former_voters() {
             return Some(format!(
@@ -199,8 +204,7 @@ impl<'a> Explainer<'a> {
         }
 
         let replicas = registers.replica_set();
-        let missing =
-            self.subsystems.quorum_view().roster()?.usable_voters().filter(|id| !replicas.contains(id));
+        let missing = self.quorum_view().roster()?.usable_voters().filter(|id| !replicas.contains(id));
         let names: Vec<String> = missing.map(|id| self.name_of(id)).collect();
         (!names.is_empty()).then(|| {
             format!(
@@ -214,7 +218,7 @@ impl<'a> Explainer<'a> {
     /// Names the replicas that run, but do not store the latest entry. They do not count for a change of the
     /// voters.
     fn explain_failed_replicas(self) -> Option<String> {
-        let View { registers, services } = self.subsystems.register_view();
+        let View { registers, services } = self.registers;
         let RegisterReplicas::Committed { replica_set, working, .. } =
             registers.replicas(services, self.config, self.now)
         else {
@@ -222,7 +226,7 @@ impl<'a> Explainer<'a> {
         };
 
         let is_live = |id: NodeId| {
-            let membership = &self.subsystems.membership;
+            let membership = self.membership;
             membership.members.member(id).is_some_and(|member| member.state.is_live())
                 && membership.peers().can_vote(id)
         };
@@ -238,16 +242,14 @@ impl<'a> Explainer<'a> {
     }
 
     fn explain_not_leader(self) -> String {
-        if let Leadership::Following { leader, .. } =
-            self.subsystems.election_view(self.config, self.now).leadership()
-        {
+        if let Leadership::Following { leader, .. } = self.leadership() {
             return format!(
                 "only the leader can change the roster: send the command to {}",
                 self.name_of(leader)
             );
         }
 
-        if let Some(slot) = self.subsystems.unconfirmed.overdue(self.now) {
+        if let Some(slot) = self.overdue_write {
             let file = slot.file_name();
             return format!(
                 "no leader: this member cannot vote, because its write of {file} is not confirmed"
@@ -264,24 +266,20 @@ impl<'a> Explainer<'a> {
     }
 
     pub(crate) fn missing_votes(self) -> Option<String> {
-        let Reason::Votes(tally) = self.subsystems.quorum_view().reason() else { return None };
+        let Reason::Votes(tally) = self.quorum_view().reason() else { return None };
         let shortfall = tally.needed().saturating_sub(tally.up);
         if shortfall == 0 {
             return None;
         }
 
         let absent = || {
-            let nodes = self.subsystems.quorum_view().nodes();
+            let nodes = self.quorum_view().nodes();
             nodes
                 .filter(|listed| listed.seat.voter && listed.status != NodeStatus::Up)
                 .map(|listed| listed.id)
         };
         let has_left = |id: &NodeId| {
-            self.subsystems
-                .membership
-                .members
-                .member(*id)
-                .is_some_and(|member| member.state == MemberState::Left)
+            self.membership.members.member(*id).is_some_and(|member| member.state == MemberState::Left)
         };
         let names = |departed: bool| {
             let mut names: Vec<_> =
@@ -309,8 +307,8 @@ impl<'a> Explainer<'a> {
 
     /// Returns a node's name from its record or from the roster, or its id if neither has a name.
     pub(super) fn name_of(self, id: NodeId) -> String {
-        let member = self.subsystems.membership.members.member(id).map(|member| member.name.into_owned());
-        let seat = || Some(self.subsystems.quorum_view().roster()?.nodes.get(&id)?.name.clone());
+        let member = self.membership.members.member(id).map(|member| member.name.into_owned());
+        let seat = || Some(self.quorum_view().roster()?.nodes.get(&id)?.name.clone());
         member.or_else(seat).filter(|name| !name.is_empty()).unwrap_or_else(|| id.to_string())
     }
 }

@@ -2,25 +2,40 @@
 //! registers (rule J10).
 
 use alloc::format;
-use alloc::string::String;
 use alloc::vec::Vec;
+use core::time::Duration;
 
+use super::calls::Calls;
+use super::obstacle::RecoveryObstacle;
 use super::procedure::{ELECTION, MajorityRecovery, Step, Wait};
+use super::{Job, Services};
 use crate::api::admin::{AdminError, AdminOp, AdminResponse, AdminResult};
 use crate::api::error::Rejected;
 use crate::api::register::Recovery;
 use crate::api::roster::Roster;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::node::subsystems::{Explainer, Subsystems};
 use crate::transport::context::Ctx;
 
 /// How many probe intervals a silent voter may still count as alive. A lone survivor is slow to mark it down, because
 /// nobody confirms its suspicion. The limit keeps a much later partition from triggering the force.
 const DETECTION_INTERVALS: u32 = 60;
 
+/// The dropped voters are called for ten seconds. Rounds are counted instead of time, so that a pause of this
+/// process cannot pass for their silence.
+const CALL_ROUNDS: u32 = 20;
+const CALL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// What the first survivor does next.
+pub(super) enum Verdict {
+    KeepCalling,
+    Force(Roster),
+    /// Only the survivors vote, and they have a leader.
+    AlreadyForced,
+}
+
 /// The sender's side.
-impl Subsystems {
+impl Services<'_> {
     pub(super) fn resume_recovery(
         &self,
         recovery: &MajorityRecovery,
@@ -51,11 +66,13 @@ impl Subsystems {
 
         // This node may reach a voter that the survivor does not. The check precedes every wait, or a later partition
         // could trigger the force.
-        if let Some(voter) = self.live_dropped_voter(survivors) {
+        let absent = survivors.iter().find(|id| !self.can_reach(**id));
+        let calls_now = first == self.me() && absent.is_none();
+        if let Some(voter) = self.live_dropped_voter(survivors).filter(|_| !calls_now) {
             return self.on_live_voter(voter, started_at, cx);
         }
-        if let Some(absent) = survivors.iter().find(|id| !self.can_reach(**id)) {
-            return Step::wait(format!("{} has not joined yet", Explainer::new(self, cx).name_of(*absent)));
+        if let Some(absent) = absent {
+            return Step::wait(format!("{} has not joined yet", self.explainer(cx).name_of(*absent)));
         }
         Step::Send(AdminOp::RecoverMajority(survivors.to_vec()), Some(first))
     }
@@ -71,7 +88,7 @@ impl Subsystems {
         if runs || cx.now > started_at + interval * DETECTION_INTERVALS {
             return Step::End(Err(error));
         }
-        let reason = format!("{} is not marked down", Explainer::new(self, cx).name_of(voter));
+        let reason = format!("{} is not marked down", self.explainer(cx).name_of(voter));
         Step::Wait(Wait { reason, error })
     }
 
@@ -98,7 +115,10 @@ impl Subsystems {
         let is_passing = matches!(error, AdminError::Unavailable(_))
             || matches!(error.reason(), Some(Rejected::NotJoined | Rejected::RecoveryNeedsLeader));
         match error.reason() {
-            Some(Rejected::VoterAlive(voter)) => self.on_live_voter(*voter, started_at, cx),
+            // A survivor of 0.1.6 reports what its view shows, which may soon change.
+            Some(Rejected::VoterAlive(voter)) if !self.rehearses(recovery.survivors[0]) => {
+                self.on_live_voter(*voter, started_at, cx)
+            }
             // The registers are unused, serve already, or are being recovered by another command.
             Some(Rejected::RecoveryNotNeeded) => Step::Send(AdminOp::RegisterStatus, None),
             _ if is_passing => Step::Wait(Wait { reason: format!("{error}"), error }),
@@ -108,51 +128,76 @@ impl Subsystems {
 }
 
 /// The survivor's side.
-impl Subsystems {
-    /// Returns the roster to force, or `None` if only the survivors vote, and already have a leader.
-    pub(super) fn roster_of_survivors(
-        &self,
+impl Services<'_> {
+    /// Calls the voters that a force would drop, and permits it once they have been silent and are marked
+    /// down.
+    pub(super) fn judge_recovery(
+        &mut self,
+        job: &mut Job,
         survivors: &[NodeId],
-        cx: &Ctx<'_>,
-    ) -> Result<Option<Roster>, AdminError> {
-        let name_of = |id| Explainer::new(self, cx).name_of(id);
-        let refuse = |cause: String| AdminError::Refused {
-            reason: None,
-            message: format!("recovery refused: {cause}"),
-        };
-        let local = &self.upper.get().quorum.rosters.local;
-
-        // A starting node has not heard from its seeds yet, so every voter looks lost.
-        if !self.membership.peers().is_running() {
-            return Err(AdminError::Unavailable(format!("{} has not finished its start", name_of(local.me))));
-        }
-        if let Some(voter) = self.live_dropped_voter(survivors) {
+        cx: &mut Ctx<'_>,
+    ) -> Result<Verdict, AdminError> {
+        if let Some(voter) = job.calls.as_ref().and_then(Calls::first_responder) {
             return Err(self.refusal(Rejected::VoterAlive(voter), cx));
-        }
-        // The voters of a later roster may be alive.
-        if self.upper.get().quorum.rosters.is_fetching() {
-            return Err(AdminError::Unavailable(format!("{} is fetching a later roster", name_of(local.me))));
-        }
-        let Some(roster) = local.roster.as_ref().filter(|_| local.is_confirmed) else {
-            let name = name_of(local.me);
-            return Err(refuse(format!(
-                "{name} has no stored roster; name the voters that have kept their disks"
-            )));
-        };
-        if let Some(id) = survivors.iter().find(|id| !roster.is_voter(**id)) {
-            return Err(refuse(format!("{} is not a voter; `bruit status` lists the voters", name_of(*id))));
         }
 
         let dropped = self.dropped_voters(survivors);
-        if dropped.is_empty() {
-            return Ok(self.known_leader(cx).is_none().then(|| roster.clone()));
+        let live = self.live_dropped_voter(survivors).filter(|_| self.membership.peers().is_running());
+        let remaining = self.requests.expires_at(job.id).unwrap_or(cx.now).since(cx.now);
+        let calls = Calls::of(&mut job.calls, &dropped, self.membership);
+
+        if let Some(voter) = live {
+            let detected_by = job.started_at + cx.config.membership.probe_interval * DETECTION_INTERVALS;
+            if voter == self.me() || cx.now > detected_by || remaining <= CALL_INTERVAL {
+                return Err(self.refusal(Rejected::VoterAlive(voter), cx));
+            }
+        } else {
+            let error = |obstacle: RecoveryObstacle| obstacle.into_error(self.explainer(cx));
+            let verdict = self.roster_of_survivors(survivors, cx).map_err(error)?;
+            if dropped.is_empty() || calls.rounds >= CALL_ROUNDS {
+                return Ok(verdict);
+            }
+            if remaining <= CALL_INTERVAL * (CALL_ROUNDS - calls.rounds) {
+                return Err(error(RecoveryObstacle::TooLittleTime));
+            }
         }
-        if 2 * dropped.len() < roster.voters().count() {
-            return Err(refuse(
-                "the survivors are a majority, and need no force; start or replace the others".into(),
-            ));
+
+        calls.repeat(CALL_INTERVAL, job.id.sender, self.membership, cx);
+        let next_round_at = calls.next_round_at;
+        job.resume_at(next_round_at);
+        Ok(Verdict::KeepCalling)
+    }
+
+    /// Decides on the force, on the assumption that the other voters are lost.
+    fn roster_of_survivors(&self, survivors: &[NodeId], cx: &Ctx<'_>) -> Result<Verdict, RecoveryObstacle> {
+        // A node that is still starting can call nobody.
+        if !self.membership.peers().is_running() {
+            return Err(RecoveryObstacle::Starting);
         }
-        Ok(Some(dropped.into_iter().fold(roster.clone(), |roster, id| roster.without_vote(id))))
+        // The voters of a later roster may be alive.
+        if self.quorum.rosters.is_fetching() {
+            return Err(RecoveryObstacle::FetchingRoster);
+        }
+
+        let local = &self.quorum.rosters.local;
+        let roster =
+            local.roster.as_ref().filter(|_| local.is_confirmed).ok_or(RecoveryObstacle::NoStoredRoster)?;
+        if let Some(id) = survivors.iter().find(|id| !roster.is_voter(**id)) {
+            return Err(RecoveryObstacle::NotVoter(*id));
+        }
+
+        let dropped = self.dropped_voters(survivors);
+        if dropped.is_empty() && self.known_leader(cx).is_some() {
+            return Ok(Verdict::AlreadyForced);
+        }
+        if !dropped.is_empty() && 2 * dropped.len() < roster.voters().count() {
+            return Err(if self.lacks_leader(cx) {
+                RecoveryObstacle::MajorityWithoutLeader
+            } else {
+                RecoveryObstacle::Majority
+            });
+        }
+        Ok(Verdict::Force(dropped.into_iter().fold(roster.clone(), |roster, id| roster.without_vote(id))))
     }
 
     fn dropped_voters(&self, survivors: &[NodeId]) -> Vec<NodeId> {

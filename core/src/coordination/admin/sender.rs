@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::string::String;
 
 use super::procedure::{ELECTION, Goal, PROCEDURES_MAX, Procedure, State, Step, Wait};
+use super::{Admin, Services, Surroundings};
 use crate::api::action::Notice;
 use crate::api::admin::{AdminError, AdminOp, AdminRequest, AdminResult};
 use crate::api::boot::Phase;
@@ -12,85 +13,76 @@ use crate::api::command::Answer;
 use crate::api::error::{Field, Rejected};
 use crate::base::id::NodeId;
 use crate::coordination::requests::Destination;
-use crate::node::subsystems::{Explainer, Subsystems};
 use crate::transport::context::Ctx;
 
 /// How many leases a command waits while no majority of the voters is up. That covers voters that have just been
 /// started. A longer wait would only hide that an operator must act.
 const MAJORITY_WAIT_LEASES: u32 = 2;
 
-impl Subsystems {
-    pub(in crate::node::subsystems) fn start_procedure(
+impl Admin {
+    pub(crate) fn start_procedure(
         &mut self,
         request: AdminRequest,
+        services: &mut Services<'_>,
         cx: &Ctx<'_>,
     ) -> Result<Answer, Rejected> {
-        let upper = self.upper.get_mut();
-        let len = upper.admin.procedures.len() + 1;
+        let len = self.procedures.len() + 1;
         if len > PROCEDURES_MAX {
             return Err(Rejected::TooMany { what: Field::AdminRequests, len, max: PROCEDURES_MAX });
         }
 
-        let id = upper.requests.reserve_id(self.membership.members.id(), self.membership.peers());
+        let id = services.requests.reserve_id(services.me(), services.membership.peers());
         let mut procedure = Procedure::new(id, request.clone(), cx.now);
 
         // An invalid operation is rejected by the command itself.
         if matches!(procedure.goal, Goal::Single) {
-            self.send_step(&mut procedure, request.op, request.member, cx)?;
+            self.send_step(&mut procedure, request.op, request.member, services, cx)?;
         }
-        self.upper.get_mut().admin.procedures.push(procedure);
+        self.procedures.push(procedure);
         Ok(Answer::RequestStarted(id))
     }
 
-    /// Continues the procedures that have a result or are due. Returns whether there were any.
-    pub(super) fn advance_procedures(&mut self, cx: &mut Ctx<'_>) -> bool {
-        let results = self.upper.get_mut().requests.take_admin_results();
-        let mut has_advanced = false;
+    /// Continues the procedures that have a result or are due. Returns whether anything has happened.
+    pub(crate) fn advance_procedures(&mut self, services: &mut Services<'_>, cx: &mut Ctx<'_>) -> bool {
+        let mut has_advanced = self.update_leader(services, cx);
+        let results = services.requests.take_admin_results();
 
-        for mut procedure in core::mem::take(&mut self.upper.get_mut().admin.procedures) {
+        for mut procedure in core::mem::take(&mut self.procedures) {
             let step = match procedure.state {
                 State::Sent(request) => {
                     let result = results.iter().find(|(id, _)| *id == request);
-                    result.map(|(_, result)| self.step_after(&mut procedure, result.clone(), cx))
+                    result.map(|(_, result)| services.step_after(&mut procedure, result.clone(), cx))
                 }
-                State::PausedUntil(at) => self
+                State::PausedUntil(at) => services
                     .interruption(&procedure)
                     .map(|error| Step::End(Err(error)))
-                    .or_else(|| (at <= cx.now).then(|| self.first_step(&mut procedure, cx))),
+                    .or_else(|| (at <= cx.now).then(|| services.first_step(&mut procedure, cx))),
             };
             has_advanced |= step.is_some();
 
-            match step.and_then(|step| self.take_step(&mut procedure, step, cx)) {
+            match step.and_then(|step| self.take_step(&mut procedure, step, services, cx)) {
                 Some(result) => {
                     let result = result.map_err(|error| procedure.conclude(error));
                     cx.out.notify(Notice::Administered { id: procedure.id, result });
                 }
-                None => self.upper.get_mut().admin.procedures.push(procedure),
+                None => self.procedures.push(procedure),
             }
         }
         has_advanced
     }
 
-    /// Returns the error with which a paused procedure must end now, if any.
-    fn interruption(&self, procedure: &Procedure) -> Option<AdminError> {
-        let wait = procedure.wait.as_ref()?;
-        let peers = self.membership.peers();
-
-        // After a new boot number, a copy of this process may continue the same procedure (rule J4).
-        if procedure.id.boot != peers.boot() {
-            return Some(AdminError::Unknown);
-        }
-        let stays =
-            matches!(peers.phase(), Phase::Waiting | Phase::Running) && self.upper.get().leave.is_none();
-        (!stays).then(|| wait.error.clone())
-    }
-
     /// Takes a step, and returns the result if that ends the procedure.
-    fn take_step(&mut self, procedure: &mut Procedure, step: Step, cx: &Ctx<'_>) -> Option<AdminResult> {
+    fn take_step(
+        &mut self,
+        procedure: &mut Procedure,
+        step: Step,
+        services: &mut Services<'_>,
+        cx: &Ctx<'_>,
+    ) -> Option<AdminResult> {
         match step {
             Step::Send(op, member) => {
-                let rejected = self.send_step(procedure, op, member, cx).err()?;
-                Some(Err(self.refusal(rejected, cx)))
+                let rejected = self.send_step(procedure, op, member, services, cx).err()?;
+                Some(Err(services.refusal(rejected, cx)))
             }
             Step::Wait(wait) => procedure.pause(wait, cx.config.election.lease, cx.now).err().map(Err),
             Step::End(result) => Some(result),
@@ -102,13 +94,56 @@ impl Subsystems {
         procedure: &mut Procedure,
         op: AdminOp,
         member: Option<NodeId>,
+        services: &mut Services<'_>,
         cx: &Ctx<'_>,
     ) -> Result<(), Rejected> {
-        let within = procedure.step_timeout(cx.config.election.lease, cx.now);
-        let (id, destination) = self.submit_admin_request(&AdminRequest { op, member, within }, cx)?;
-        procedure.state = State::Sent(id);
+        let me = services.me();
+        let peers = services.membership.peers();
+        if let Some(member) = member.filter(|member| *member != me) {
+            peers.live_process(member).ok_or(Rejected::UnknownMember(member))?;
+            if !peers.accepts_admin_requests(member) {
+                return Err(Rejected::CannotForward(member));
+            }
+        }
+
+        self.update_leader(services, cx);
+        let request =
+            AdminRequest { op, member, within: procedure.step_timeout(cx.config.election.lease, cx.now) };
+        let has_leases = services.quorum.rosters.require_leases().is_ok();
+        let destination = super::destination(&request, Surroundings { me, leader: self.leader, has_leases });
+
+        let (requests, services) = services.request_services(self.leader);
+        procedure.state = State::Sent(requests.submit_admin(&request, destination.clone(), &services, cx)?);
         procedure.is_for_leader = destination == Destination::Leader;
         Ok(())
+    }
+
+    /// Routes the requests for the leader to the current one. Returns whether it has changed.
+    fn update_leader(&mut self, services: &mut Services<'_>, cx: &Ctx<'_>) -> bool {
+        let peers = services.membership.peers();
+        let is_usable = |leader: &NodeId| *leader == services.me() || peers.accepts_admin_requests(*leader);
+        let leader = services.known_leader(cx).filter(|leader| is_usable(leader) && peers.is_running());
+
+        let has_changed = core::mem::replace(&mut self.leader, leader) != leader;
+        if has_changed {
+            services.requests.on_member_changed();
+        }
+        has_changed
+    }
+}
+
+impl Services<'_> {
+    /// Returns the error with which a paused procedure must end now, if any.
+    fn interruption(&self, procedure: &Procedure) -> Option<AdminError> {
+        let wait = procedure.wait.as_ref()?;
+        let peers = self.membership.peers();
+
+        // After a new boot number, a copy of this process may continue the same procedure (rule J4).
+        if procedure.id.boot != peers.boot() {
+            return Some(AdminError::Unknown);
+        }
+        let stays = matches!(peers.phase(), Phase::Waiting | Phase::Running) && !self.is_leaving;
+        (!stays).then(|| wait.error.clone())
     }
 
     /// Returns the step with which a procedure starts, or resumes after a pause.
@@ -140,8 +175,8 @@ impl Subsystems {
     /// Describes the cause of a refusal, if an election or a join is likely to end it.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other refusals are final")]
     fn passing_cause(&self, procedure: &Procedure, rejected: &Rejected, cx: &Ctx<'_>) -> Option<String> {
-        let explainer = Explainer::new(self, cx);
-        let quorum = &self.upper.get().quorum;
+        let explainer = self.explainer(cx);
+        let quorum = &self.quorum;
         let expects_roster = quorum.is_bootstrapping()
             || quorum.rosters.require_leases().is_ok()
             || self.membership.peers().may_publish().is_err();
@@ -168,14 +203,5 @@ impl Subsystems {
             }
             _ => None,
         }
-    }
-
-    pub(super) fn known_leader(&self, cx: &Ctx<'_>) -> Option<NodeId> {
-        self.upper.get().election.leader(self.membership.peers(), cx).map(|(leader, _)| leader)
-    }
-
-    /// Returns whether a request can go to this member, which may be this node.
-    pub(super) fn can_reach(&self, id: NodeId) -> bool {
-        id == self.membership.members.id() || self.membership.peers().live_process(id).is_some()
     }
 }

@@ -1,0 +1,212 @@
+//! The fresh evidence that a stop check, a recovery and a leader without a summary need.
+
+use std::string::{String, ToString as _};
+
+use super::*;
+use crate::membership::quorum::{Rule, Seat};
+use crate::wire::Capability;
+
+fn fast(start: &mut Start) {
+    start.config.election.lease = FAST_LEASE;
+}
+
+impl Cluster {
+    /// Returns the warnings of a stop check, or its obstacle.
+    fn check_stop(&mut self, stopped: Option<u64>) -> Result<String, String> {
+        let request =
+            AdminRequest::new(AdminOp::CheckStop(stopped.map(NodeId))).within(Duration::from_secs(8));
+        self.call(Command::Administer(request), |notice| {
+            let Notice::Administered { result, .. } = notice else { return None };
+            Some(result.as_ref().map(|response| format!("{response:?}")).map_err(AdminError::to_string))
+        })
+    }
+
+    fn restart_as_earlier_release(&mut self, id: u64) {
+        let mut config = config(ElectionMode::Lease);
+        config.election.durable = true;
+        let boot = self.lan.boot_from_disk(id);
+        let node = Node::with_layers(Layers::ALL, boot, config, self.lan.extended.clone(), self.lan.now);
+
+        self.lan.nodes.insert(
+            id,
+            node.expect("the settings are valid").without_capabilities_since(Capability::BadLink),
+        );
+        self.lan.command(id, Command::Join { seeds: vec![addr(1)] });
+    }
+
+    fn holds(&self, id: u64) -> bool {
+        self.lan.nodes[&id].locks().token("job", self.lan.now).is_some()
+    }
+}
+
+// Rule J9.
+#[test]
+fn stop_check_finds_a_failed_idle_disk_without_costing_the_leader() {
+    let mut cluster = Cluster::running(3);
+    assert!(cluster.check_stop(None).is_ok(), "the first start ends");
+    let started = cluster.lan.now;
+    assert!(cluster.check_stop(None).is_ok());
+    assert!(cluster.lan.now.since(started) <= Duration::from_millis(100));
+
+    let leaders = cluster.lan.leaders();
+    cluster.lan.stalled_slot = Some(Slot::Lease);
+    let obstacle = cluster.check_stop(Some(3)).expect_err("no voter can write");
+    assert!(obstacle.contains("test write of lease.slot"), "{obstacle}");
+    assert_eq!(cluster.lan.leaders(), leaders);
+
+    cluster.lan.stalled_slot = None;
+    assert!(cluster.check_stop(Some(3)).is_ok());
+}
+
+// Rule J9.
+#[test]
+fn stop_check_refuses_to_stop_the_only_member_between_two_voters() {
+    let mut cluster = Cluster::running(3);
+    cluster.lan.broken = vec![(2, 3), (3, 2)];
+    for stopped in [Some(1), None] {
+        let obstacle = cluster.check_stop(stopped).expect_err("the others would be apart");
+        assert!(obstacle.contains("without the help of node-1"), "{obstacle}");
+    }
+    assert!(cluster.check_stop(Some(2)).is_ok());
+
+    cluster.start([4], |_| {});
+    assert!(cluster.check_stop(None).is_ok(), "a member without a vote forwards too");
+}
+
+// Rule J9.
+#[test]
+fn stop_check_names_a_voter_that_cannot_rehearse() {
+    let mut cluster = Cluster::running(3);
+    cluster.restart_as_earlier_release(2);
+    cluster.lan.run(6_000);
+    assert!(cluster.check_stop(Some(3)).expect("all are ready").contains("not rehearsed: node-2"));
+}
+
+// Rule J9.
+#[test]
+fn voters_without_directories_may_increase_their_lease_but_not_reduce_it() {
+    let standard = config(ElectionMode::Lease).election.lease;
+    for (before, after) in [(standard, FAST_LEASE), (FAST_LEASE, standard)] {
+        let mut cluster = Cluster::stopped(3);
+        cluster.lan.extended = ExtendedConfig::default();
+        for (ids, lease) in [(1..=3, before), (1..=1, after)] {
+            cluster.lan.stored.clear();
+            cluster.start(ids, |start| {
+                start.config.election.durable = false;
+                start.config.election.lease = lease;
+            });
+            cluster.lan.run(10_000);
+        }
+
+        for stopped in [Some(2), None] {
+            match cluster.check_stop(stopped) {
+                Ok(_) => assert!(after > before),
+                Err(obstacle) => {
+                    assert!(after < before && obstacle.contains("stop all voters"), "{obstacle}")
+                }
+            }
+        }
+    }
+}
+
+// Rule J10.
+#[test]
+fn recovery_is_refused_if_a_voter_without_a_record_responds_within_ten_seconds() {
+    let mut cluster = Cluster::running(3);
+    cluster.lan.side.insert(1, 1);
+    cluster.start([1], |_| {});
+    cluster.lan.run(20_000);
+
+    cluster.lan.command(1, Command::Administer(AdminRequest::new(AdminOp::RecoverMajority(vec![NodeId(1)]))));
+    cluster.lan.run(9_000);
+    cluster.lan.dropped_kinds = vec![Kind::Join];
+    cluster.lan.side.clear();
+    cluster.lan.run(2_000);
+
+    let is_refusal = |notice: &Notice<'_>| {
+        let Notice::Administered { result: Err(error), .. } = notice else { return false };
+        matches!(error.reason(), Some(Rejected::VoterAlive(_)))
+    };
+    assert!(cluster.lan.notices.iter().any(|(_, notice)| is_refusal(notice)));
+}
+
+// Rule J10.
+#[test]
+fn advice_beside_a_wiped_voter_leads_to_a_recovery() {
+    let mut cluster = Cluster::running(3);
+    assert!(!cluster.lan.nodes[&1].quorum().needs_unconfirmed_voters());
+    cluster.lan.nodes.remove(&3);
+    cluster.lan.stored.retain(|(id, ..)| *id != 2);
+    cluster.start([2], |_| {});
+    cluster.lan.run(20_000);
+    assert!(cluster.lan.nodes[&1].quorum().needs_unconfirmed_voters());
+
+    let refusal = cluster.administer(AdminOp::RecoverMajority(vec![NodeId(1), NodeId(2)]));
+    assert!(refusal.expect_err("one survivor is wiped").to_string().contains("lost its disk, stop it"));
+
+    cluster.lan.nodes.remove(&2);
+    assert!(cluster.administer(AdminOp::RecoverMajority(vec![NodeId(1)])).is_ok());
+}
+
+// Rule E3.
+#[test]
+fn voter_that_is_replaced_during_a_reduction_of_the_lease_causes_no_second_holder() {
+    for (is_earlier_release, is_claimed) in [(false, false), (true, false), (false, true)] {
+        let mut cluster = Cluster::running(3);
+        if is_earlier_release {
+            cluster.restart_as_earlier_release(2);
+            cluster.restart_as_earlier_release(3);
+        }
+        cluster.start([1], fast);
+        cluster.start([4], |_| {});
+        cluster.lan.run(10_000);
+        cluster.lan.command(4, Command::Lock("job".into()));
+        cluster.lan.run(25_000);
+        assert!(cluster.holds(4));
+
+        cluster.lan.side.insert(4, u8::from(!is_claimed));
+        cluster.lan.stored.retain(|(id, ..)| *id != 2);
+        cluster.start([2], fast);
+        cluster.lan.command(1, Command::Lock("job".into()));
+        cluster.lan.run(4_000);
+
+        // The wait must also outlast the short reservation of a claim, and a change of the leader.
+        cluster.lan.side.insert(4, 1);
+        let leader =
+            [1, 2].into_iter().find(|id| cluster.lan.nodes[id].election().token(cluster.lan.now).is_some());
+        let command = if is_claimed { Command::Stand } else { Command::Resign };
+        cluster.lan.command(leader.expect("the shorter lease has a majority"), command);
+        cluster.lan.run(20_000);
+        assert!(!cluster.holds(1));
+        cluster.lan.run(5_000);
+        assert!(cluster.holds(1) && !cluster.holds(4));
+    }
+}
+
+// Rule E28.
+#[test]
+fn deactivated_domain_shortens_no_reservation() {
+    let mut cluster = Cluster::running(3);
+    cluster.start([4], |_| {});
+    let mut roster = cluster.lan.nodes[&1].quorum().roster().expect("the voters run").clone();
+    roster.rule = Rule::ActiveDomains;
+    roster.nodes.insert(NodeId(4), Seat::new("node-4"));
+    for (id, seat) in &mut roster.nodes {
+        seat.domain = if id.0 == 4 { "west" } else { "east" }.into();
+    }
+    cluster.lan.run(1_000);
+    cluster.administer(AdminOp::ChangeRoster(RosterChange::Replace(roster))).expect("the voters stay");
+
+    for id in [4, 1] {
+        cluster.lan.run(1_000);
+        cluster.lan.command(id, Command::Lock("job".into()));
+    }
+    assert!(cluster.holds(4));
+
+    let change = RosterChange::SetActive { domain: "west".into(), active: false };
+    cluster.administer(AdminOp::ChangeRoster(change)).expect("the domain has no voter");
+    cluster.lan.run(15_000);
+    assert!(!cluster.holds(1) && !cluster.holds(4));
+    cluster.lan.run(10_000);
+    assert!(cluster.holds(1));
+}
