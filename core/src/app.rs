@@ -2,14 +2,24 @@
 //!
 //! An [`App`] reacts to callbacks, and does everything through their [`Context`]. `bruit::host::Host` runs it in any
 //! event loop, and `bruit_sim::check` runs a cluster of it under faults.
+//!
+//! # Differences between the environments
+//!
+//! - [`Context::index`] is 0 in a host. Ids, addresses, clocks and random numbers are those of the environment.
+//! - In a fuzzer, the node has already joined at the first [`App::start`], so it also accepts queries and pings.
+//! - The simulator delivers any datagram to a member's address, and never sheds one. The test warns of a datagram
+//!   that a host [cannot deliver](Context::send).
+//! - A host without a state directory stops at [`Context::write`].
 
 mod backend;
 mod context;
+mod deferred;
 mod exponential;
 mod ids;
 #[doc(hidden)]
 pub mod mixing;
 mod random;
+mod state;
 
 use core::fmt;
 use core::net::SocketAddr;
@@ -23,6 +33,8 @@ pub use backend::{Backend, NodeSlot};
 pub use context::Context;
 pub use ids::{BRUIT_PORT, Index, Port};
 pub use random::Random;
+#[doc(hidden)]
+pub use state::AppState;
 
 /// The logic of an application, without sockets, clocks or threads.
 ///
@@ -31,8 +43,12 @@ pub use random::Random;
 /// only those that you need.
 pub trait App: fmt::Debug + 'static {
     /// Called when the process starts or restarts. The application is a new instance; use [`Context::read`]
-    /// to load the files that an earlier instance wrote. The node has not joined yet, so request locks and
-    /// send broadcasts later, for example in [`wake`](Self::wake).
+    /// to load the files that an earlier instance wrote.
+    ///
+    /// The call precedes the join, so it may set keys or declare a new cluster. Up to 64 locks, broadcasts,
+    /// register requests and changes of tags or metadata are accepted too, and take effect after the join.
+    /// The id of such a broadcast is provisional, because the join can raise the member's epoch. Queries and
+    /// pings must wait.
     fn start(&mut self, cx: &mut Context<'_>) {
         let _ = cx;
     }

@@ -153,6 +153,19 @@ fn format_toml_error(text: &str, error: &toml::de::Error) -> String {
     line().map_or_else(|| message.clone(), |line| format!("{} (line {line})", message.trim_end()))
 }
 
+/// Returns the text with `lan` in place of the preset `fast`, which [`Preset`] cannot express.
+#[cfg(feature = "toml")]
+fn without_preset_fast(text: &str) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Head {
+        preset: toml::Spanned<String>,
+    }
+
+    let Head { preset } = toml::from_str(text).ok()?;
+    let span = preset.span();
+    (preset.get_ref() == "fast").then(|| format!("{}'lan'{}", &text[..span.start], &text[span.end..]))
+}
+
 const fn default_seed() -> u64 {
     1
 }
@@ -258,16 +271,37 @@ impl fmt::Display for ScenarioError {
 impl core::error::Error for ScenarioError {}
 
 impl Scenario {
-    /// Parses a scenario from TOML and validates it.
+    /// Parses a scenario from TOML and validates it. The preset `fast` becomes `lan`, with steps for its
+    /// settings.
     ///
     /// # Errors
     /// Fails if a key is unknown or missing, or if a value is out of range.
     #[cfg(feature = "toml")]
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
-        let scenario: Self =
+        let translated = without_preset_fast(text);
+        let text = translated.as_deref().unwrap_or(text);
+        let mut scenario: Self =
             toml::from_str(text).map_err(|error| ScenarioError(format_toml_error(text, &error)))?;
+
+        if translated.is_some() {
+            scenario.set_by_default("election.lease", bruit_core::Config::fast("").election.lease);
+            scenario.set_by_default("registers.timeout", bruit_core::Config::lan("").election.lease * 2);
+        }
         scenario.validate()?;
         Ok(scenario)
+    }
+
+    /// Appends a step for a setting that no step has. The other steps keep their numbers in error messages.
+    #[cfg(feature = "toml")]
+    fn set_by_default(&mut self, name: &str, value: Duration) {
+        if !self
+            .steps
+            .iter()
+            .any(|step| matches!(&step.op, crate::Op::Set { setting, .. } if setting == name))
+        {
+            let op = crate::Op::Set { setting: name.to_owned(), value: crate::span::print(value).into() };
+            self.steps.push(Act { at: Duration::ZERO, op });
+        }
     }
 
     /// Validates all values.
@@ -436,8 +470,14 @@ mod tests {
     }
 
     #[test]
+    fn preset_fast_has_the_settings_of_the_library() {
+        let scenario = Scenario::parse(&format!("{HEAD}nodes = 2\npreset = 'fast'")).expect("it is valid");
+        assert_eq!(run::checked_config(&scenario).0, bruit_core::Config::fast(scenario.cluster_name()));
+    }
+
+    #[test]
     fn all_preset_combinations_are_valid() {
-        for preset in ["local", "lan", "wan", "memberlist-lan", "memberlist-wan"] {
+        for preset in ["local", "lan", "fast", "wan", "memberlist-lan", "memberlist-wan"] {
             for broadcast in ["as-configured", "bimodal", "push-ack", "pull", "collected"] {
                 let text = format!("{HEAD}nodes = 2\npreset = '{preset}'\nbroadcast = '{broadcast}'");
                 let scenario = Scenario::parse(&text).expect("the scenario is valid");

@@ -134,11 +134,10 @@ fn readme_and_tutorial_show_the_whole_service() {
 }
 
 #[test]
-fn the_ticket_service_stays_short() {
-    for (file, lines_max) in [("src/main.rs", 40), ("tests/sim.rs", 15), ("fuzz/orders.rs", 5)] {
-        assert!(
-            read(&root().join("docs/examples/tickets").join(file)).lines().count() <= lines_max,
-            "{file}"
-        );
+fn the_first_example_stays_short() {
+    for (file, lines_max) in
+        [("src/lib.rs", 100), ("src/main.rs", 40), ("tests/sim.rs", 25), ("fuzz/clients.rs", 5)]
+    {
+        assert!(read(&root().join("docs/examples/lobby").join(file)).lines().count() <= lines_max, "{file}");
     }
 }

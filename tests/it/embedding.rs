@@ -10,6 +10,7 @@ use bruit_core::{
     Rejected, Slot, Time, Write, state_file, virtual_addr,
 };
 
+mod conformance;
 mod host;
 #[cfg(target_os = "linux")]
 mod mio_member;

@@ -11,6 +11,7 @@ use super::random::Random;
 use crate::api::action::Notice;
 use crate::api::command::{Answer, Command};
 use crate::api::error::Rejected;
+use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::node::Node;
 
@@ -31,8 +32,12 @@ pub trait Backend: Send + Sync {
     /// if the node has stopped, which ends all tokens.
     fn token_time(&self) -> Option<Time>;
 
-    /// Sends a datagram of the application.
-    fn send(&mut self, port: Port, to: SocketAddr, bytes: &[u8]);
+    /// Reads the wall clock, in nanoseconds since 1970.
+    fn wall_nanos(&self) -> u64;
+
+    /// Sends a datagram of the application. `member` is the member at `to`, if the nodes can carry the
+    /// datagram.
+    fn send(&mut self, node: &mut NodeSlot, port: Port, to: SocketAddr, member: Option<NodeId>, bytes: &[u8]);
 
     /// Starts to write a file.
     fn write(&mut self, file: String, bytes: Vec<u8>);
@@ -45,4 +50,7 @@ pub trait Backend: Send + Sync {
 
     /// Records a line of text.
     fn note(&mut self, text: String);
+
+    /// Reports a mistake of the application that no result can.
+    fn warn(&mut self, text: String);
 }

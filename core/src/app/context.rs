@@ -8,9 +8,11 @@ use core::fmt;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use super::App;
 use super::backend::{Backend, NodeSlot};
-use super::ids::{Index, Port};
+use super::ids::{BRUIT_PORT, Index, Port};
 use super::random::Random;
+use super::state::AppState;
 use crate::api::action::Notice;
 use crate::api::command::{Answer, Broadcast, Command, Write};
 use crate::api::error::Rejected;
@@ -19,6 +21,7 @@ use crate::base::time::Time;
 use crate::coordination::registers::{Fence, RegisterRequest, RequestId};
 use crate::coordination::requests::{self, RequestReply, ShardRequest, TakenRequest};
 use crate::coordination::shards::ShardSet;
+use crate::data::kv::{Change, Resync};
 use crate::node::Node;
 
 /// Gives an application callback access to its node, its disk, random numbers, the network and the timeline.
@@ -27,8 +30,7 @@ pub struct Context<'a> {
     backend: &'a mut dyn Backend,
     index: Index,
     now: Time,
-    /// The deadline of the application's timer.
-    wake: &'a mut Option<Time>,
+    state: &'a mut AppState,
 }
 
 impl fmt::Debug for Context<'_> {
@@ -45,9 +47,29 @@ impl<'a> Context<'a> {
         backend: &'a mut dyn Backend,
         index: Index,
         now: Time,
-        wake: &'a mut Option<Time>,
+        state: &'a mut AppState,
     ) -> Self {
-        Self { node, backend, index, now, wake }
+        state.deferred.resume(node, backend);
+        Self { node, backend, index, now, state }
+    }
+
+    /// Calls [`App::start`]. Only for the host and the simulator.
+    #[doc(hidden)]
+    pub fn start(&mut self, app: &mut impl App) {
+        self.state.kv_cursor = Some(self.node().kv().cursor());
+        self.state.is_starting = true;
+        app.start(self);
+        self.state.is_starting = false;
+    }
+
+    /// Passes a notice to the callback that it belongs to. Only for the host and the simulator.
+    #[doc(hidden)]
+    pub fn deliver(&mut self, notice: Notice<'_>, app: &mut impl App) {
+        if let Notice::Datagram { from, port, bytes } = notice {
+            app.datagram(from, Port(port), &bytes, self);
+        } else {
+            app.notice(notice, self);
+        }
     }
 
     /// Takes the oldest notice that the application has not received. Only for the host and the simulator.
@@ -75,6 +97,21 @@ impl<'a> Context<'a> {
         self.now
     }
 
+    /// Returns the time since 1970 on the wall clock. Unlike [`now`](Self::now), it can jump in either direction.
+    #[must_use]
+    #[doc(alias("SystemTime", "unix time"))]
+    pub fn wall_clock(&self) -> Duration {
+        Duration::from_nanos(self.backend.wall_nanos())
+    }
+
+    /// Returns the fencing token if this member is the leader now. It reads the clock afresh, so call it before each
+    /// step of a leader's duty.
+    #[must_use]
+    #[doc(alias = "is_leader")]
+    pub fn leader_token(&self) -> Option<u64> {
+        self.node().election().token(self.backend.token_time()?)
+    }
+
     /// Returns the node, from which you can read the member list, the store and the current leader.
     #[must_use]
     pub const fn node(&self) -> &Node {
@@ -86,13 +123,26 @@ impl<'a> Context<'a> {
     /// # Errors
     /// Fails if the node rejects the command.
     pub fn command(&mut self, command: Command) -> Result<Answer, Rejected> {
-        self.backend.command(self.node, command)
+        if let Command::Unlock(name) = &command {
+            self.state.deferred.cancel_lock(name);
+        }
+
+        let copy = self.state.is_starting.then(|| command.clone());
+        let result = self.backend.command(self.node, command);
+        if let (Err(rejected), Some(command), Some(node)) = (&result, copy, self.node.as_deref()) {
+            return self.state.deferred.keep(command, rejected.clone(), node);
+        }
+
+        // The command may have been a join.
+        self.state.deferred.resume(self.node, self.backend);
+        result
     }
 
     /// Broadcasts a message to all members, including this one.
     ///
     /// # Errors
-    /// Fails if the node rejects the message, for example because it has not joined yet.
+    /// Fails if the node rejects the message, for example because it has not joined yet. In [`App::start`], the
+    /// message waits for the join instead.
     pub fn broadcast(
         &mut self,
         topic: impl Into<String>,
@@ -122,6 +172,19 @@ impl<'a> Context<'a> {
         let answer = self.command(Command::Kv(writes.into_iter().collect()))?;
         let Answer::Kv { version, .. } = answer else { unreachable!("a KV write returns its version") };
         Ok(version)
+    }
+
+    /// Returns the keys of the KV store that have changed since the start or the previous call, with their current
+    /// values. Call it at each [`Notice::KvChanged`].
+    ///
+    /// # Errors
+    /// Fails if more than `limits::CHANGES_MAX` changes have passed. Read your keys again with [`Node::kv`]; the next
+    /// call continues from here.
+    #[doc(alias = "watch")]
+    pub fn kv_changes(&mut self) -> Result<Vec<Change<'static>>, Resync> {
+        let cursor = self.node().kv().cursor();
+        let since = self.state.kv_cursor.replace(cursor).unwrap_or(cursor);
+        Ok(self.node().kv().changes("", since)?.into_iter().map(Change::into_owned).collect())
     }
 
     /// Submits a request to the [registers](crate::registers). Exactly one [`Notice::Register`] with the
@@ -244,18 +307,26 @@ impl<'a> Context<'a> {
         drop(self.command(Command::AnswerRequest { id, reply }));
     }
 
-    /// Schedules a call of [`App::wake`](super::App::wake) after this time, replacing any earlier timer.
+    /// Schedules a call of [`App::wake`] after this time, replacing any earlier timer.
     pub fn wake_in(&mut self, after: Duration) {
-        *self.wake = Some(self.now + after.max(Duration::from_nanos(1)));
+        self.state.wake = Some(self.now + after.max(Duration::from_nanos(1)));
     }
 
-    /// Sends a datagram to another application. It may be lost, delayed, duplicated or corrupted. bruit does not
-    /// encrypt it.
+    /// Sends a datagram to another application. It may be lost, delayed, duplicated or corrupted. Do not rely on
+    /// its encryption.
+    ///
+    /// **To the address of a known member**, the nodes carry it to [`App::datagram`], and a reply to `from` returns in
+    /// the same way. That needs release 0.1.7 on both sides, and at most `mtu` less 97 bytes. A congested node drops
+    /// such datagrams in favour of its own messages.
+    ///
+    /// **Any other datagram** leaves through the event loop's socket for `port`. A member's own socket ignores it.
     pub fn send(&mut self, port: Port, to: SocketAddr, bytes: &[u8]) {
-        self.backend.send(port, to, bytes);
+        let node = self.node.as_deref().filter(|_| port != BRUIT_PORT);
+        let member = node.and_then(|node| self.state.receiver(to, bytes.len(), node));
+        self.backend.send(self.node, port, to, member, bytes);
     }
 
-    /// Starts writing a file to the disk of this process. [`App::written`](super::App::written) is called when the file is
+    /// Starts writing a file to the disk of this process. [`App::written`] is called when the file is
     /// durable; a crash before that loses the write.
     ///
     /// A host keeps the file in its state directory, and **stops if it has none**. Names of up to 80 bytes are portable.

@@ -218,8 +218,19 @@ pub(crate) struct Election {
     reports_no_quorum_from: Time,
     /// The inputs of the last evaluation. `None` forces a new evaluation.
     inputs: Option<Inputs>,
+    /// The other leader that the last evaluation has found. Otherwise each event would parse all voters'
+    /// records.
+    other_leader: Option<(LeaderInputs, Option<(NodeId, u64)>)>,
     deadlines: Deadlines<Timer>,
     rng: Rng,
+}
+
+/// What the search for another leader depends on, besides the voters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct LeaderInputs {
+    view: u64,
+    is_listening: bool,
+    max_round: u64,
 }
 
 /// The other candidates in the local view.
@@ -301,6 +312,7 @@ impl Election {
             reported: Leadership::Vacant,
             reports_no_quorum_from: now + config.election.lease,
             inputs: None,
+            other_leader: None,
             deadlines: Deadlines::new(),
             rng,
         })
@@ -332,9 +344,18 @@ impl Election {
     /// Returns the id and the fencing token of the known leader.
     pub(crate) fn leader(&self, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<(NodeId, u64)> {
         let local = self.leads(cx.config, cx.now).map(|token| (self.me, token));
-        local.or_else(|| {
-            self.other_candidates(peers, cx.config).leader.map(|leader| (leader.id, leader.candidacy.leads))
+        local.or_else(|| match self.other_leader {
+            Some((inputs, leader)) if inputs == self.leader_inputs(peers) => leader,
+            Some(_) | None => self
+                .other_candidates(peers, cx.config)
+                .leader
+                .map(|leader| (leader.id, leader.candidacy.leads)),
         })
+    }
+
+    fn leader_inputs(&self, peers: Peers<'_>) -> LeaderInputs {
+        let is_listening = peers.is_running() && !peers.is_dormant();
+        LeaderInputs { view: peers.version(), is_listening, max_round: self.max_credible_round() }
     }
 
     /// Returns the highest round that this node accepts. Without this limit, one member could exhaust the
@@ -418,6 +439,7 @@ impl Election {
             return;
         }
 
+        self.other_leader = None;
         self.is_confirmed = inputs.is_confirmed;
         if self.summary_roster != Some((inputs.roster, inputs.generation)) {
             self.switch_voters(local, peers, cx);
@@ -426,6 +448,8 @@ impl Election {
         self.observe_leases(local, peers, cx);
 
         let other_candidates = self.other_candidates(peers, cx.config);
+        let leader = other_candidates.leader.map(|leader| (leader.id, leader.candidacy.leads));
+        self.other_leader = Some((self.leader_inputs(peers), leader));
         if let Some(leader) = &other_candidates.leader {
             self.proposer.observe_round(leader.candidacy.leads);
         }

@@ -141,7 +141,8 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::Administer(AdminRequest::new(AdminOp::ChangeRoster(add())).within(time)),
         Command::AbandonShard { set: name(), shard: short, token: number },
         Command::LockAsStandby(name()),
-Command::RegisterWithin { request: RegisterRequest::get(name()), within: time },
+        Command::RegisterWithin { request: RegisterRequest::get(name()), within: time },
+        Command::SendDatagram { to: NodeId(2), port: short, bytes: payload() },
     ]
 }
 
@@ -170,7 +171,8 @@ const fn has_limits(command: &Command) -> bool {
         | Command::Request(_)
         | Command::Administer(_)
         | Command::LockAsStandby(_)
-| Command::RegisterWithin { .. }
+        | Command::SendDatagram { .. }
+        | Command::RegisterWithin { .. }
         | Command::OpenShards(_) => true,
         Command::Leave { .. }
         | Command::LeavePermanently { .. }

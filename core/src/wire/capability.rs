@@ -54,9 +54,11 @@ pub(crate) enum Capability {
     Receipts = 20,
     /// The member has found that its own link is bad (rule B29).
     BadLink,
-    /// The member rehearses a stop, calls the voters before a recovery, and advertises its lease (rules J9, J10
-    /// and E3).
+    /// The member rehearses a stop, calls the voters before a recovery, and advertises its lease (rules J9,
+    /// J10 and E3).
     Rehearsals,
+    /// The member passes an `AppDatagram` to its application (rule G10).
+    AppDatagrams,
 }
 
 impl Capability {
@@ -66,8 +68,9 @@ impl Capability {
     /// The member takes a new boot number when it rejoins. Release 0.1.3 added this and the registers.
     pub(crate) const NEW_BOOT_AT_REJOIN: Self = Self::Registers;
 
-    /// The latest capability that every node of this release has. An imitation of an earlier release lacks it.
-    pub(crate) const NEWEST: Self = Self::Rehearsals;
+    /// The latest capability that every node of this release has. An imitation of an earlier release lacks
+    /// it.
+    pub(crate) const NEWEST: Self = Self::AppDatagrams;
 
     /// Returns the capability's bit in the flags byte, or `None` if it is in the extension.
     pub(super) const fn flag(self) -> Option<u8> {
@@ -95,7 +98,8 @@ impl Capabilities {
             | Capability::Extended.bit()
             | Capability::Requests.bit()
             | Capability::Receipts.bit()
-            | Capability::Rehearsals.bit(),
+            | Capability::Rehearsals.bit()
+            | Capability::AppDatagrams.bit(),
     );
 
     /// Decodes the value of the extension. Later releases may append further bytes.

@@ -202,6 +202,7 @@ fn check_broadcast(golden: &mut GoldenChecker) {
     assert!(ack.iter(9).map(|(_, progress)| progress).eq(all));
     golden.check(ack, "publish-ack want want held done 1 done 2 declined full waits",
         "41 4d00 01000000 00 02000000 01 02000000000000000000000000000000 03000000 02 04000000 03 05000000 04 02000000 0300000000000000 01 0400000000000000 06000000 05 07000000 06 08000000 07");
+    golden.check(AppDatagram { port: 7, bytes: b"hi" }, "app-datagram port 7, 2 bytes", "c0 0400 0700 6869");
     golden.check(Marker { number: 7 }, "marker 7", "b0 0400 07000000");
     golden.check(Receipt { latest: 7, missing: 0x102 }, "receipt 7", "b1 0700 07000000 02 0201");
 

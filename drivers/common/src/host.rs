@@ -4,12 +4,13 @@ mod backend;
 mod files;
 mod outlet;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bruit_core::app::AppState;
 use bruit_core::wire::KeyIds;
 use bruit_core::{Event, KeyId, Node, Outbox, Phase, Readiness, Time};
 
@@ -17,7 +18,7 @@ use crate::base::trouble::Trouble;
 use crate::disk::keyring::Retire;
 use crate::error::{RotateError, StartError};
 use crate::handle::shared::Shared;
-use crate::handle::turn::{BATCH_DURATION_MAX, BATCH_READS_MAX, Turn};
+use crate::handle::turn::{BATCH_DURATION_MAX, BATCH_READS_MAX, FAILURE_TIMEOUT, Turn};
 use crate::monitoring::metrics::Metrics;
 use crate::monitoring::stop::StopReason;
 use crate::platform::entropy;
@@ -51,11 +52,12 @@ const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct Host<A> {
     app: A,
-    /// The deadline of the application's timer.
-    wake: Option<Time>,
+    state: AppState,
     shutdown_deadline: Option<Time>,
     /// Whether `receive` has left datagrams in a socket. An edge-triggered poller does not report them again.
     has_unread_datagrams: bool,
+    /// The time of the first error of each socket whose latest reads have all failed.
+    failing_since: BTreeMap<Port, Time>,
     buffer: Vec<u8>,
     out: Outbox,
     resources: Resources,
@@ -67,13 +69,14 @@ impl<A: App> Host<A> {
     /// Starts the member and its application, and begins to join. `finish` applies the builder's other options.
     #[doc(hidden)]
     pub fn start(
-        setup: NodeSetup,
+        mut setup: NodeSetup,
         finish: impl FnOnce(Opened) -> Result<Opened, StartError>,
         app: A,
         local: SocketAddr,
         waker: Box<dyn Fn() + Send + Sync>,
     ) -> Result<Self, StartError> {
         let seeds = setup.contacts();
+        setup.has_joined_group = true;
         let outlet = Arc::new(Outlet::new(local, waker));
         let socket = NodeSocket::custom(Arc::<Outlet>::clone(&outlet));
         let socket = socket.map_err(|source| StartError::system("use the address", source))?;
@@ -87,18 +90,26 @@ impl<A: App> Host<A> {
         let files = dir.map(|dir| Files::open(dir, Arc::clone(&outlet))).transpose()?;
         let mut host = Self {
             app,
-            wake: None,
+            state: AppState::default(),
+            failing_since: BTreeMap::new(),
             shutdown_deadline: None,
             has_unread_datagrams: false,
             buffer: Vec::new(),
             out: Outbox::new(),
-            resources: Resources { outlet, files, random: Random::from_seed(entropy::seed()?) },
+            resources: Resources {
+                outlet,
+                files,
+                loopback: VecDeque::new(),
+                dropped: 0,
+                random: Random::from_seed(entropy::seed()?),
+            },
             turn,
         };
 
-        host.call(A::start);
+        host.call(|app, cx| cx.start(app));
         if !host.is_stopped() {
             host.shared().join(seeds).map_err(StartError::Join)?;
+            host.call(|_, _| {});
         }
         Ok(host)
     }
@@ -112,7 +123,7 @@ impl<A: App> Host<A> {
             return Some(Duration::ZERO);
         }
 
-        let deadlines = [self.shared().lock().fall_asleep(), self.wake, self.shutdown_deadline];
+        let deadlines = [self.shared().lock().fall_asleep(), self.state.wake, self.shutdown_deadline];
         deadlines.into_iter().flatten().min().map(|deadline| deadline.since(self.now()))
     }
 
@@ -120,7 +131,8 @@ impl<A: App> Host<A> {
     /// timers. If more are waiting, the next [`poll_timeout`](Self::poll_timeout) is zero.
     ///
     /// # Errors
-    /// Returns an error of `recv_from`, unless it is routine for UDP. The host remains usable.
+    /// Returns an error of `recv_from`, once every read of the socket has failed for a second. The host
+    /// remains usable. Single errors are routine for UDP, and only counted.
     pub fn receive(
         &mut self,
         port: Port,
@@ -129,8 +141,10 @@ impl<A: App> Host<A> {
         use ErrorKind::{ConnectionRefused, ConnectionReset, Interrupted};
 
         self.buffer.resize(DATAGRAM_BYTES_MAX, 0);
-        let deadline = self.now() + BATCH_DURATION_MAX;
+        let started = self.now();
+        let deadline = started + BATCH_DURATION_MAX;
         for _ in 0..BATCH_READS_MAX {
+            let failing_since = self.failing_since.remove(&port).unwrap_or(started);
             match recv_from(&mut self.buffer) {
                 Ok((len, from)) => {
                     let buffer = std::mem::take(&mut self.buffer);
@@ -140,7 +154,11 @@ impl<A: App> Host<A> {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 // Some systems report an ICMP "port unreachable" for an earlier send here.
                 Err(error) if matches!(error.kind(), Interrupted | ConnectionReset | ConnectionRefused) => {}
-                Err(error) => return Err(error),
+                Err(error) if started.since(failing_since) >= FAILURE_TIMEOUT => return Err(error),
+                Err(_) => {
+                    self.failing_since.insert(port, failing_since);
+                    self.shared().count_receive_error();
+                }
             }
             if self.now() > deadline {
                 break;
@@ -175,9 +193,12 @@ impl<A: App> Host<A> {
         self.turn.tick_if_due();
         self.deliver_notices();
         self.deliver_file_result();
+        for Transmit { port, to, bytes } in std::mem::take(&mut self.resources.loopback) {
+            self.handle_datagram(port, to, &bytes);
+        }
 
         let now = self.now();
-        if self.wake.take_if(|wake| *wake <= now).is_some() {
+        if self.state.wake.take_if(|wake| *wake <= now).is_some() {
             self.call_if_running(A::wake);
         }
         if self.must_stop() {
@@ -190,19 +211,35 @@ impl<A: App> Host<A> {
         self.resources.outlet.transmits().pop_front()
     }
 
+    /// Takes the result of sending a [`Transmit`], and counts a failure in the metric `send_errors`.
+    pub fn report_send<T>(&self, result: io::Result<T>) {
+        if let Err(error) = result {
+            tracing::debug!(target: "bruit::network", %error, "a datagram could not be sent");
+            self.shared().count_send_errors(1);
+        }
+    }
+
     /// Passes an input of your own to the application, such as a client's request. The `workload` of a simulated
     /// test has the same signature. After a stop, commands fail and no token is valid.
     pub fn call<R>(&mut self, f: impl FnOnce(&mut A, &mut Context<'_>) -> R) -> R {
-        let Self { app, wake, resources, turn, .. } = self;
-        turn.shared().change(|driver, out| {
-            resources.with_context(driver, out, wake, |cx| {
+        let Self { app, state, resources, turn, .. } = self;
+        let wake_before = state.wake.unwrap_or(Time::MAX);
+        let result = turn.shared().change(|driver, out| {
+            resources.with_context(driver, out, state, |cx| {
                 let result = f(app, cx);
                 while let Some(notice) = cx.next_notice() {
-                    app.notice(notice, cx);
+                    cx.deliver(notice, app);
                 }
                 result
             })
-        })
+        });
+        turn.shared().count_send_errors(std::mem::take(&mut resources.dropped));
+
+        // Another task may have made this call while the loop sleeps.
+        if state.wake.is_some_and(|wake| wake < wake_before) || !resources.loopback.is_empty() {
+            resources.outlet.wake();
+        }
+        result
     }
 
     /// Begins an orderly stop with [`App::on_shutdown`], which by default hands the shards over and leaves.
@@ -212,6 +249,7 @@ impl<A: App> Host<A> {
     pub fn shutdown(&mut self) {
         if self.shutdown_deadline.is_none() {
             self.shutdown_deadline = Some(self.now() + SHUTDOWN_GRACE_PERIOD);
+            self.resources.outlet.wake();
             self.call_if_running(A::on_shutdown);
         }
     }
@@ -287,6 +325,7 @@ impl<A: App> Host<A> {
     fn has_pending_work(&self) -> bool {
         let has_transmits = !self.resources.outlet.transmits().is_empty();
         has_transmits
+            || !self.resources.loopback.is_empty()
             || self.has_notices()
             || self.resources.files.as_ref().is_some_and(Files::has_results)
             || self.must_stop()
@@ -300,7 +339,7 @@ impl<A: App> Host<A> {
     }
 
     fn deliver_notices(&mut self) {
-        if self.has_notices() {
+        if self.has_notices() || self.state.has_deferred_commands() {
             self.call(|_, _| {});
         }
     }

@@ -54,6 +54,8 @@ pub struct NodeSetup {
     /// The seeds through which `connect` joins.
     pub seeds: Vec<String>,
     pub(crate) env: EnvChoices,
+    /// Whether the event loop of a host has joined the multicast group itself.
+    pub(crate) has_joined_group: bool,
 }
 
 impl NodeSetup {
@@ -142,7 +144,11 @@ impl NodeSetup {
                 .push(socket.receiver().map_err(|source| StartError::system("clone the socket", source))?);
         }
         if let Some(multicast) = self.multicast.or_else(|| self.configured_group()) {
-            let joined = multicast.join(&mut socket);
+            let joined = if self.has_joined_group {
+                multicast.validate().map(|()| None)
+            } else {
+                multicast.join(&mut socket)
+            };
             let group = multicast.group;
             receivers.extend(joined.map_err(|source| StartError::Multicast { group, source })?);
         }

@@ -147,6 +147,9 @@ impl Builder {
     /// Returns the address that the loop of a [`host`](Self::host) should bind: that of [`bind`](Self::bind) or
     /// `BRUIT_BIND`, or else `0.0.0.0:7946`.
     ///
+    /// Unlike [`connect`](Self::connect), the default covers only IPv4. For IPv6 members, set
+    /// `BRUIT_BIND=[::]:7946`.
+    ///
     /// # Errors
     ///
     /// Fails if the address is not `host:port`, or cannot be resolved.
@@ -159,10 +162,13 @@ impl Builder {
     /// `local` is the address of the loop's socket. Other threads call `waker` to end the loop's current or next sleep.
     /// It must neither block nor use the host. This call waits for the disk, but not for the network.
     ///
+    /// With a [`multicast`](Self::multicast) group, the loop must join that group, and pass its datagrams to
+    /// port 0.
+    ///
     /// # Errors
     ///
     /// Fails if a setting or a seed is invalid, or if a directory is unusable. The loop owns the transport, so a
-    /// [`socket`](Self::socket) or a [`multicast`](Self::multicast) group is an error too.
+    /// [`socket`](Self::socket) is an error too.
     #[doc(alias = "sans-IO", alias = "embed", alias = "mio")]
     pub fn host<A: App>(
         self,

@@ -98,6 +98,7 @@ struct World {
     members: Vec<Member>,
     /// The number of payloads generated so far.
     serial: u64,
+    events: u64,
     datagrams: Vec<Datagram>,
     out: Outbox,
     now: Time,
@@ -105,6 +106,10 @@ struct World {
     has_keys: bool,
     confirms_rosters: bool,
 }
+
+/// A node checks its invariants after one in this many events, because that costs more than the event. The
+/// number is prime, so that it does not always select the same member.
+const SELF_CHECK_INTERVAL: u64 = 7;
 
 /// The maximum number of datagrams in flight. Beyond this limit, the oldest datagrams are dropped.
 const DATAGRAMS_MAX: usize = 256;
@@ -135,8 +140,18 @@ impl World {
         let out = Outbox::new();
         let now = Time::ZERO;
 
-        let mut world =
-            Self { config, checks, members, serial: 0, datagrams, out, now, has_keys, confirms_rosters };
+        let mut world = Self {
+            config,
+            checks,
+            members,
+            serial: 0,
+            events: 0,
+            datagrams,
+            out,
+            now,
+            has_keys,
+            confirms_rosters,
+        };
         for member in 0..world.members.len() {
             world.start(member);
         }
@@ -198,7 +213,10 @@ impl World {
         let mut out = core::mem::take(&mut self.out);
         out.clear();
         node.handle_into(event, self.now, &mut out);
-        node.check();
+        self.events += 1;
+        if self.events.is_multiple_of(SELF_CHECK_INTERVAL) {
+            node.check();
+        }
 
         for action in out.iter() {
             match action {

@@ -1,5 +1,6 @@
 //! Explains which processes have missed which broadcasts.
 
+use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bruit_core::{MessageId, Time};
@@ -10,6 +11,11 @@ use crate::checks::timeline::describe_payload;
 
 /// The maximum number of missed messages that the explanation of a failure lists.
 const MESSAGES_MAX: usize = 8;
+
+/// A younger message may still be on its first way, which says nothing about the failure.
+const IN_FLIGHT: Duration = Duration::from_secs(2);
+/// A younger message may still be repaired. This is the default of `broadcast.lost_after`.
+const IN_REPAIR: Duration = Duration::from_secs(30);
 
 /// A message that at least one process has delivered.
 #[derive(Clone, Debug)]
@@ -30,7 +36,7 @@ impl Messages {
     }
 
     /// Returns a sentence for each running process and each message that it is missing.
-    pub(super) fn missing(&self, silence: &SilenceCauses) -> Vec<(Index, String)> {
+    pub(super) fn missing(&self, silence: &SilenceCauses, end: Time) -> Vec<(Index, String)> {
         let mut sentences = Vec::new();
         for (id, message) in &self.0 {
             for (node, started) in silence.running() {
@@ -46,6 +52,10 @@ impl Messages {
                     None if started > message.at => {
                         sentences
                             .push((node, format!("never receives {name}: it started only at {started}")));
+                    }
+                    None if end.since(message.at) < IN_FLIGHT => {}
+                    None if end.since(message.at) < IN_REPAIR => {
+                        sentences.push((node, format!("has not yet received {name}")))
                     }
                     None => sentences.push((node, format!("never receives {name}"))),
                 }

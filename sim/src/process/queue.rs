@@ -125,6 +125,16 @@ impl Queue {
         Some(taken)
     }
 
+    /// Returns a time before which no entry is due.
+    pub(crate) fn idle_until(&self) -> Time {
+        if let Some(first) = self.current.peek() {
+            return first.time;
+        }
+
+        let near = self.wheel.next().map_or(Time::MAX, |slot| Time::from_nanos(slot << SLOT_BITS));
+        self.overflow.peek().map_or(near, |entry| entry.time.min(near))
+    }
+
     /// Advances to the next non-empty slot, unless that slot starts after `until`.
     fn advance(&mut self, until: Time) {
         let overflow = self.overflow.peek().map_or(u64::MAX, Entry::slot);

@@ -4,10 +4,13 @@ use core::net::SocketAddr;
 use std::collections::VecDeque;
 
 use bruit_core::app::{Backend, NodeSlot, Port, Random};
-use bruit_core::{Answer, Command, Event, Notice, Rejected, Time};
+use bruit_core::{Answer, Command, Event, NodeId, Notice, Rejected, Time};
 
 use crate::process::engine::Output;
 use crate::process::{Io, NodeOutputs};
+
+const UNDELIVERABLE: &str = "a host would not deliver a datagram that this test has sent to a member's address: it \
+                             was too long, or the sender did not know that member yet; see `Context::send`";
 
 pub(super) struct SimBackend<'a> {
     pub(super) io: Io<'a>,
@@ -43,7 +46,18 @@ impl Backend for SimBackend<'_> {
         Some(self.now)
     }
 
-    fn send(&mut self, port: Port, to: SocketAddr, bytes: &[u8]) {
+    fn wall_nanos(&self) -> u64 {
+        self.io.host.wall.nanos(self.io.now, self.io.host.boots)
+    }
+
+    fn warn(&mut self, text: String) {
+        self.io.engine.app_warnings.insert(text);
+    }
+
+    fn send(&mut self, _: &mut NodeSlot, port: Port, to: SocketAddr, member: Option<NodeId>, bytes: &[u8]) {
+        if member.is_none() && self.io.network.owner(to, self.io.addresses).is_some() {
+            self.warn(UNDELIVERABLE.to_owned());
+        }
         self.io.send(port, to, bytes);
     }
 

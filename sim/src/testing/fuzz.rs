@@ -135,7 +135,7 @@ impl<A: App> Target<Hosted<A>> for FuzzedTest<'_, A> {
         // Without this wait, most short inputs would end before any request reaches a shard.
         let limit: Duration = self.settings.config.election.lease * WAIT_LEASES;
         sim.start_applications()?;
-        sim.run_until(limit, has_owners_for_all_shards).map(drop)
+        sim.poll_until(limit, limit, &mut has_owners_for_all_shards).map(drop)
     }
 
     fn record_boot(&self, story: &Story, report: &Report) {

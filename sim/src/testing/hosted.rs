@@ -6,7 +6,7 @@ use core::ops::Deref;
 use core::time::Duration;
 use std::sync::Arc;
 
-use bruit_core::app::{App, Context, NodeSlot};
+use bruit_core::app::{App, AppState, Context, NodeSlot};
 use bruit_core::{Event, Node, Notice, Phase, Time};
 
 use super::backend::SimBackend;
@@ -30,8 +30,7 @@ pub struct Hosted<A> {
     app: A,
     node: NodeSlot,
     outputs: NodeOutputs,
-    /// The deadline of the application's timer.
-    wake: Option<Time>,
+    state: AppState,
     /// The start of the current `WAKE_WINDOW`, and the number of wake-ups since then. They are used to detect
     /// a busy loop.
     wake_count: (Time, u32),
@@ -46,7 +45,7 @@ impl<A> Hosted<A> {
             app,
             node: Some(Box::new(node)),
             outputs: NodeOutputs::default(),
-            wake: None,
+            state: AppState::default(),
             wake_count: (Time::ZERO, 0),
             workload: None,
             scripts: Arc::default(),
@@ -85,14 +84,14 @@ impl<A> Deref for Hosted<A> {
 impl<A: App> Hosted<A> {
     /// Calls the application, and then delivers the node's pending notices to it.
     fn call(&mut self, now: Time, io: &mut Io<'_>, f: impl FnOnce(&mut A, &mut Context<'_>)) {
-        let Self { app, node, outputs, wake, .. } = self;
+        let Self { app, node, outputs, state, .. } = self;
         let index = io.me();
         let mut backend = SimBackend { io: io.reborrow(), now, outputs };
-        let mut cx = Context::new(node, &mut backend, index, now, wake);
+        let mut cx = Context::new(node, &mut backend, index, now, state);
         f(app, &mut cx);
         while let Some(notice) = cx.next_notice() {
             if !matches!(&notice, Notice::Delivered { topic, .. } if topic == FILLER_TOPIC) {
-                app.notice(notice, &mut cx);
+                cx.deliver(notice, app);
             }
         }
 
@@ -117,11 +116,11 @@ impl<A: App> Hosted<A> {
 
     fn tick(&mut self, now: Time, io: &mut Io<'_>) {
         self.drive(Event::Tick, now, io);
-        if self.wake.is_none_or(|wake| wake > now) {
+        if self.state.wake.is_none_or(|wake| wake > now) {
             return self.call(now, io, |_, _| {});
         }
 
-        self.wake = None;
+        self.state.wake = None;
         self.count_wake(now);
         self.call(now, io, A::wake);
     }
@@ -130,7 +129,7 @@ impl<A: App> Hosted<A> {
 impl<A: App> Process for Hosted<A> {
     fn handle(&mut self, input: Input<'_>, now: Time, io: &mut Io<'_>) {
         match input {
-            Input::Start => self.call(now, io, A::start),
+            Input::Start => self.call(now, io, |app, cx| cx.start(app)),
             Input::Tick => self.tick(now, io),
             Input::Datagram { from, port, bytes } if port != crate::BRUIT_PORT => {
                 self.call(now, io, |app, cx| app.datagram(from, port, bytes, cx));
@@ -144,7 +143,7 @@ impl<A: App> Process for Hosted<A> {
     }
 
     fn next_wake(&self) -> Option<Time> {
-        self.node.as_ref()?.next_wake().into_iter().chain(self.wake).min()
+        self.node.as_ref()?.next_wake().into_iter().chain(self.state.wake).min()
     }
 
     fn node(&self) -> Option<&Node> {

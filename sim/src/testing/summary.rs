@@ -82,6 +82,7 @@ pub struct Summary {
     runs: u64,
     situations: BTreeMap<Situation, u64>,
     features: BTreeSet<Feature>,
+    warnings: BTreeSet<String>,
 }
 
 impl Summary {
@@ -97,7 +98,8 @@ impl Summary {
         self.situations.get(&situation).copied().unwrap_or(0)
     }
 
-    /// Returns a message for each feature that the application uses, but that no fault has touched.
+    /// Returns a message for each feature that the application uses, but that no fault has touched, and for
+    /// each call that would not work in a host.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let warning = |feature: &Feature| {
@@ -107,13 +109,14 @@ impl Summary {
                 format!("untested: the application uses {name}, but no run had {text}; add seeds or faults")
             })
         };
-        self.features.iter().filter_map(warning).collect()
+        self.features.iter().filter_map(warning).chain(self.warnings.iter().cloned()).collect()
     }
 
     pub(super) fn add(&mut self, run: &Situations) {
         let run = run.0.borrow();
         self.runs += 1;
         self.features.extend(&run.features);
+        self.warnings.extend(run.warnings.iter().cloned());
         for situation in &run.situations {
             *self.situations.entry(*situation).or_default() += 1;
         }
@@ -162,9 +165,14 @@ struct Recording {
     /// The distinct holders of each resource since the first fault, with the current one last.
     holders: BTreeMap<Resource, Vec<Index>>,
     last_lock_holder: Option<Index>,
+    warnings: BTreeSet<String>,
 }
 
 impl Situations {
+    pub(super) fn set_warnings(&self, warnings: BTreeSet<String>) {
+        self.0.borrow_mut().warnings = warnings;
+    }
+
     /// Returns the member that has most recently acquired a lock.
     pub(super) fn last_lock_holder(&self) -> Option<Index> {
         self.0.borrow().last_lock_holder

@@ -182,3 +182,42 @@ fn a_panic_of_the_application_stops_the_member() {
     assert!(panic::catch_unwind(call).is_err());
     assert_eq!(host.stop_reason(), Some(StopReason::AppPanicked));
 }
+
+#[test]
+fn earlier_timer_wakes_a_sleeping_loop() {
+    let (waker, wakes) = std::sync::mpsc::channel();
+    let host = builder("a").host(Recorder::default(), virtual_addr(1), move || _ = waker.send(()));
+    let mut host = host.expect("the host starts");
+
+    host.poll_timeout();
+    host.call(|_, cx| cx.wake_in(Duration::from_millis(1)));
+    assert_eq!(wakes.try_iter().count(), 1);
+}
+
+#[test]
+fn socket_errors_are_counted_and_only_lasting_ones_are_returned() {
+    let mut host = start(builder("a"));
+    let failure = || std::io::Error::other("the network was reset");
+    host.report_send(Err::<(), _>(failure()));
+    assert!(
+        host.metrics().to_string().lines().any(|line| line.contains("send_errors") && line.ends_with(" 1"))
+    );
+
+    assert!(host.receive(BRUIT_PORT, |_| Err(failure())).is_ok());
+    thread::sleep(Duration::from_secs(1));
+    assert!(host.receive(Port(1), |_| Err(failure())).is_ok());
+    assert!(host.receive(BRUIT_PORT, |_| Err(failure())).is_err());
+}
+
+#[test]
+fn flood_of_datagrams_leaves_room_for_the_node() {
+    let second = try_start(builder("b").seeds([virtual_addr(1)]), virtual_addr(2)).expect("the host starts");
+    let mut hosts = [start(builder("a")), second];
+    run_until(&mut hosts, |hosts| hosts.iter().all(|host| host.read(Node::member_count) == 2));
+
+    let id = hosts[1].read(Node::id);
+    hosts[0].call(|_, cx| (0..25_000).for_each(|_| cx.send(Port(1), virtual_addr(9), &[])));
+    hosts[0].call(|_, cx| cx.command(Command::Ping { id, addr: virtual_addr(2) })).expect("the node runs");
+    let last = core::iter::from_fn(|| hosts[0].poll_transmit()).last();
+    assert_eq!(last.map(|transmit| transmit.port), Some(BRUIT_PORT));
+}

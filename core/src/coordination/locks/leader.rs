@@ -212,6 +212,10 @@ impl Locks {
     /// Returns whether any lock was waiting.
     pub(crate) fn on_acknowledged(&mut self, version: u64, peers: Peers<'_>, cx: &mut Ctx<'_>) -> bool {
         let names = self.table.counters.take_pending(version);
+        if names.is_empty() {
+            return false;
+        }
+
         let mut responses = Responses::new();
         for name in &names {
             self.grant(name, peers, cx);

@@ -32,7 +32,6 @@ impl Broadcast {
         cx: &mut Ctx<'_>,
     ) -> Result<Answer, Rejected> {
         if message.topic.starts_with(RESERVED_PREFIX) {
-            peers.may_publish()?;
             return Err(Rejected::ReservedTopic);
         }
         self.send(message, peers, cx).map(Answer::Sent)
@@ -99,9 +98,9 @@ impl Broadcast {
     }
 
     fn validate(&self, message: &command::Broadcast, peers: Peers<'_>, cx: &Ctx<'_>) -> Result<(), Rejected> {
-        peers.may_publish()?;
         at_most(Field::Topic, message.topic.len(), TOPIC_BYTES_MAX)?;
         at_most(Field::Payload, message.payload.len(), cx.config.broadcast.payload_bytes_max as usize)?;
+        peers.may_publish()?;
 
         let len = self.reports.len() + 1;
         if message.report.is_some() && len > REPORTS_MAX {

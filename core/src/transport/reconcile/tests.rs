@@ -239,6 +239,7 @@ impl Side {
                     other @ (Message::Swim(_)
                     | Message::Gossip(_)
                     | Message::Feedback(_)
+                    | Message::Application(_)
                     | Message::Scuttle(_)
                     | Message::Queries(_)
                     | Message::Quorum(_)

@@ -30,7 +30,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
         host.handle_timeout();
         while let Some(transmit) = host.poll_transmit() {
-            drop(sockets[usize::from(transmit.port.0)].send_to(&transmit.bytes, transmit.to));
+            host.report_send(sockets[usize::from(transmit.port.0)].send_to(&transmit.bytes, transmit.to));
         }
         if let Some(reason) = host.stop_reason() {
             return if reason == StopReason::Requested { Ok(()) } else { Err(reason.into()) };

@@ -395,13 +395,13 @@ impl<W: WakeUp> Shared<W> {
 
         if !socket.is_os_socket() {
             let failed = sends.iter().filter(|send| socket.send(send.to, &send.bytes).is_err()).count();
-            self.send_errors.fetch_add(u64::try_from(failed).unwrap_or(u64::MAX), Ordering::Relaxed);
+            self.count_send_errors(failed);
             return;
         }
 
         let until = self.clock.now() + self.join_interval;
         let (failed, needs_reader) = self.new_port.send(sends, socket, until);
-        self.send_errors.fetch_add(u64::try_from(failed).unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.count_send_errors(failed);
         if needs_reader && self.start_temporary_port_reader().is_err() {
             self.new_port.on_reader_failed();
             self.count_receive_error();
@@ -433,6 +433,10 @@ impl<W: WakeUp> Shared<W> {
     /// Records that the loop is about to wait. Returns the timeout, or `None` for no timeout.
     pub(crate) fn fall_asleep(&self) -> Option<Duration> {
         self.lock().fall_asleep().map(|wake| wake.since(self.clock.now()))
+    }
+
+    pub(crate) fn count_send_errors(&self, count: usize) {
+        self.send_errors.fetch_add(count as u64, Ordering::Relaxed);
     }
 
     /// Counts an I/O error that occurred while receiving or polling.

@@ -23,7 +23,7 @@ pub(crate) const BATCH_DURATION_MAX: Duration = Duration::from_millis(10);
 
 /// The time after which a socket that returns only errors counts as failed. Further reads would waste CPU
 /// time.
-const FAILURE_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const FAILURE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// If a tick is this late, the event loop warns that it is being starved. It warns at most once per
 /// [`WARNING_INTERVAL`].

@@ -5,11 +5,12 @@ use std::net::SocketAddr;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 
-use bruit_core::app::{Backend, Context, Index, NodeSlot, Port, Random};
-use bruit_core::{Answer, Command, Event, Notice, Outbox, Rejected, Time};
+use bruit_core::app::{AppState, Backend, Context, Index, NodeSlot, Port, Random};
+use bruit_core::{Answer, Command, Event, NodeId, Notice, Outbox, Rejected, Time};
 
 use super::files::Files;
-use super::outlet::Outlet;
+use super::outlet::{APP_TRANSMITS_MAX, Outlet, Transmit};
+use crate::base::clock::calendar_nanos;
 use crate::base::text::harmless;
 use crate::driver::Driver;
 use crate::monitoring::stop::StopReason;
@@ -21,6 +22,11 @@ pub(super) struct Resources {
     /// `None` if the member has no state directory.
     pub(super) files: Option<Files>,
     pub(super) random: Random,
+    /// The datagrams to this member's own address. They wait for the next turn, so that an echo cannot block
+    /// the loop.
+    pub(super) loopback: VecDeque<Transmit>,
+    /// The datagrams of the current call that were shed.
+    pub(super) dropped: usize,
 }
 
 impl Resources {
@@ -29,14 +35,15 @@ impl Resources {
         &mut self,
         driver: &mut Driver,
         out: &mut Outbox,
-        wake: &mut Option<Time>,
+        state: &mut AppState,
         f: impl FnOnce(&mut Context<'_>) -> R,
     ) -> R {
         let now = driver.clock().now();
         let mut node = driver.node.0.take();
-        let mut backend = HostBackend { driver, out, resources: self, failure: None };
-        let mut cx = Context::new(&mut node, &mut backend, Index(0), now, wake);
-        let result = panic::catch_unwind(AssertUnwindSafe(|| f(&mut cx)));
+        let mut backend = HostBackend { driver, out, resources: self, failure: None, carried: 0 };
+        let result = panic::catch_unwind(AssertUnwindSafe(|| {
+            f(&mut Context::new(&mut node, &mut backend, Index(0), now, state))
+        }));
         let failure = if result.is_err() { Some(StopReason::AppPanicked) } else { backend.failure };
 
         // The driver needs its node to stop, even after a panic. It already has a node that has panicked itself.
@@ -57,6 +64,8 @@ struct HostBackend<'a> {
     resources: &'a mut Resources,
     /// Why the member must stop after this callback.
     failure: Option<StopReason>,
+    /// The datagrams that this call has given to the node. They reach the outlet only afterwards.
+    carried: usize,
 }
 
 impl Backend for HostBackend<'_> {
@@ -75,10 +84,36 @@ impl Backend for HostBackend<'_> {
         (!self.driver.is_stopped()).then(|| self.driver.clock().now())
     }
 
-    fn send(&mut self, port: Port, to: SocketAddr, bytes: &[u8]) {
-        if self.resources.outlet.send(port, to, bytes).is_err() {
-            tracing::warn!(target: "bruit::app", %to, "datagram dropped: the queue is full; call `poll_transmit`");
-        }
+    fn wall_nanos(&self) -> u64 {
+        calendar_nanos()
+    }
+
+    fn send(
+        &mut self,
+        node: &mut NodeSlot,
+        port: Port,
+        to: SocketAddr,
+        member: Option<NodeId>,
+        bytes: &[u8],
+    ) {
+        let queued = self.resources.outlet.transmits().len() + self.resources.loopback.len() + self.carried;
+        let is_sent = match member {
+            _ if queued >= APP_TRANSMITS_MAX => {
+                tracing::warn!(target: "bruit::app", %to, "datagram dropped: the queue is full; call `poll_transmit`");
+                false
+            }
+            Some(id) if node.as_ref().is_some_and(|node| node.id() == id) => {
+                self.resources.loopback.push_back(Transmit { port, to, bytes: bytes.to_vec() });
+                true
+            }
+            Some(id) => {
+                self.carried += 1;
+                self.command(node, Command::SendDatagram { to: id, port: port.0, bytes: bytes.to_vec() })
+                    .is_ok()
+            }
+            None => self.resources.outlet.send(port, to, bytes).is_ok(),
+        };
+        self.resources.dropped += usize::from(!is_sent);
     }
 
     fn write(&mut self, file: String, bytes: Vec<u8>) {
@@ -95,6 +130,10 @@ impl Backend for HostBackend<'_> {
 
     fn random(&mut self) -> &mut Random {
         &mut self.resources.random
+    }
+
+    fn warn(&mut self, text: String) {
+        tracing::warn!(target: "bruit::app", "{}", harmless(&text));
     }
 
     fn note(&mut self, text: String) {

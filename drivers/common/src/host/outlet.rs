@@ -13,7 +13,9 @@ use crate::handle::shared::WakeUp;
 use crate::platform::runtime::{Socket, Waiting};
 
 /// The maximum number of queued datagrams. Further ones are dropped, as by a full socket buffer.
-const TRANSMITS_MAX: usize = 16_384;
+const TRANSMITS_MAX: usize = APP_TRANSMITS_MAX + 4_096;
+/// The application's datagrams are dropped earlier, so that probes and leases still have room.
+pub(super) const APP_TRANSMITS_MAX: usize = 16_384;
 
 /// A datagram that the event loop must send.
 #[derive(Clone, Debug, PartialEq, Eq)]

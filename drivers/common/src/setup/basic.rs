@@ -47,6 +47,7 @@ impl NodeSetup {
             multicast,
             bind: String::new(),
             seeds: Vec::new(),
+            has_joined_group: false,
             env: EnvChoices::default(),
         }
     }

@@ -31,12 +31,17 @@ pub struct Multicast {
 }
 
 impl Multicast {
-    /// Joins the multicast group, and selects the interface on which the node's socket sends to the group.
-    /// Returns a second socket if the node's socket cannot receive from the group.
-    pub(crate) fn join(&self, node_socket: &mut NodeSocket) -> io::Result<Option<UdpSocket>> {
+    pub(crate) fn validate(&self) -> io::Result<()> {
         if !self.group.ip().is_multicast() || self.group.port() == 0 {
             return Err(invalid("a group needs a multicast address and a port"));
         }
+        Ok(())
+    }
+
+    /// Joins the multicast group, and selects the interface on which the node's socket sends to the group.
+    /// Returns a second socket if the node's socket cannot receive from the group.
+    pub(crate) fn join(&self, node_socket: &mut NodeSocket) -> io::Result<Option<UdpSocket>> {
+        self.validate()?;
         if !node_socket.is_os_socket() {
             let text = "a custom socket does not support multicast; join through seed addresses instead, \
                         and do not name a group in `Builder::multicast` or `broadcast.first`";

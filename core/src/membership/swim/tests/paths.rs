@@ -266,6 +266,7 @@ impl Spoofer {
                     | Message::Reconcile(_)
                     | Message::Gossip(_)
                     | Message::Feedback(_)
+                    | Message::Application(_)
                     | Message::Scuttle(_) => {}
                     Message::Queries(_)
                     | Message::Quorum(_)

@@ -131,6 +131,7 @@ fn scopes(command: &Command) -> Vec<u32> {
             | Command::WriteIfChanged(_)
             | Command::KvIfChanged(_)
             | Command::Register(_)
+            | Command::SendDatagram { .. }
             | Command::RegisterWithin { .. }
             | Command::Respond { .. }
     ) {

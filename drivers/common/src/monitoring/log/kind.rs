@@ -92,6 +92,7 @@ fn classify(notice: &Notice<'_>) -> Classification {
         Notice::Pong { .. } => ("pong", Membership, DEBUG),
         Notice::PingFailed { .. } => ("ping-failed", Membership, DEBUG),
         Notice::Delivered { .. } => ("delivered", Broadcast, DEBUG),
+        Notice::Datagram { .. } => ("datagram", Broadcast, DEBUG),
         Notice::PossiblyLost => ("possibly-lost", Broadcast, WARN),
         Notice::Lost { .. } => ("lost", Broadcast, WARN),
         Notice::Unstored { .. } => ("unstored", Broadcast, WARN),

@@ -349,6 +349,9 @@ fn data_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<St
         Notice::Lost { origin, first, last, .. } => {
             format!("broadcasts {first} to {last} of {}", label(*origin))
         }
+        Notice::Datagram { from, port, bytes } => {
+            format!("{} bytes from {from} for port {port}", bytes.len())
+        }
         Notice::PossiblyLost => {
             "broadcasts may be missing: after a long partition or many departures, the cluster has \
                                  forgotten their senders"
