@@ -62,7 +62,7 @@ use crate::protocol::unknown_senders::UnknownSenderView;
 
 /// The revision of the stable part of the control protocol. It increases when requests or request fields are
 /// added.
-pub(crate) const REVISION: u32 = 2;
+pub(crate) const REVISION: u32 = 3;
 
 /// The maximum size of a request. It holds the largest payload even if JSON needs six bytes for each
 /// character.
@@ -395,6 +395,8 @@ pub(crate) enum Reply {
     Listening {},
     Delivered(MessageView),
     Lost(LostView),
+    /// Broadcasts may be missing, because the cluster has forgotten their senders.
+    PossiblyLost {},
     Missed {
         notices: u64,
     },

@@ -49,9 +49,11 @@ fn is_in_mask(status: &str, signal: i32) -> Option<bool> {
 /// Checks whether this process ignores a signal, without using `/proc`. A child shell inherits the ignored
 /// signals, so the check is whether such a shell survives the signal.
 fn is_ignored_by_child(signal: i32) -> bool {
+    // Bash ignores SIGQUIT for itself, but restores it for the program `kill` that replaces it.
+    let script = format!("ulimit -c 0; kill -{signal} $$; exec kill -{signal} $$");
     let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", &format!("kill -{signal} $$")]).stdin(Stdio::null()).stderr(Stdio::null());
-    shell.status().is_ok_and(|status| status.success())
+    shell.args(["-c", &script]).stdin(Stdio::null()).stderr(Stdio::null());
+    shell.status().is_ok_and(|status| status.code().is_some())
 }
 
 #[cfg(test)]

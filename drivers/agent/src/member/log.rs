@@ -63,7 +63,7 @@ pub(crate) fn start(level: LogLevel, format: Format) {
     // If the process already has a subscriber, that subscriber stays in effect.
     if tracing_subscriber::registry()
         .with(filter)
-        .with(LogLayer { format })
+        .with(LogLayer { format, has_journal: is_stdout_the_journal() })
         .with(stderr_layer)
         .try_init()
         .is_ok()
@@ -93,6 +93,14 @@ pub(crate) fn emit(agent: &str, line: &Line, at_ms: u64) {
 /// The `tracing` layer that writes log lines to standard output and to monitors.
 struct LogLayer {
     format: Format,
+    has_journal: bool,
+}
+
+/// Compares standard output with `JOURNAL_STREAM`, which a process can inherit with another output
+/// (systemd.exec(5)).
+fn is_stdout_the_journal() -> bool {
+    let stream = rustix::fs::fstat(std::io::stdout()).map(|stat| format!("{}:{}", stat.st_dev, stat.st_ino));
+    stream.is_ok_and(|stream| std::env::var("JOURNAL_STREAM") == Ok(stream))
 }
 
 impl<S: Subscriber> Layer<S> for LogLayer {
@@ -110,9 +118,16 @@ impl<S: Subscriber> Layer<S> for LogLayer {
         event.record(&mut line);
 
         if let Some(text) = self.format.render(&line) {
+            // The journal removes this prefix, and stores it as the line's priority.
+            let priority = match *event.metadata().level() {
+                Level::ERROR if self.has_journal => "<3>",
+                Level::WARN if self.has_journal => "<4>",
+                _ => "",
+            };
+
             // Write errors are ignored, so that a closed standard output does not stop the member.
             let mut out = std::io::stdout().lock();
-            let _ = writeln!(out, "{text}").and_then(|()| out.flush());
+            let _ = writeln!(out, "{priority}{text}").and_then(|()| out.flush());
         }
 
         MONITORS.lock().unwrap_or_else(PoisonError::into_inner).retain(|monitor| monitor.send(&line));

@@ -208,14 +208,14 @@ fn copy_of(member: &str) -> tempfile::TempDir {
     dir
 }
 
-/// The files of a directory and their contents, without the lock.
+/// The files of a directory and their contents. The lock is not read, because Windows forbids that.
 fn files(dir: &Path) -> Vec<(String, Vec<u8>)> {
     let paths = fs::read_dir(dir).expect("listed").map(|file| file.expect("a file").path());
     let file = |path: PathBuf| {
         let name = path.file_name().and_then(|name| name.to_str()).expect("a name").to_owned();
         (name, fs::read(path).expect("readable"))
     };
-    let mut files: Vec<_> = paths.map(file).filter(|(name, _)| name != "lock").collect();
+    let mut files: Vec<_> = paths.filter(|path| !path.ends_with("lock")).map(file).collect();
     files.sort_unstable();
     files
 }

@@ -31,7 +31,10 @@ pub(crate) struct WarningChanges {
 /// Returns the notice for the end of a warning, if its start was logged. It repeats the first words of that line.
 fn end_notice(id: WarningId, state: &State) -> Option<Trouble> {
     let State::Logged(text) = state else { return None };
-    let condition = text.split([':', ';']).next().unwrap_or_default().to_owned();
+
+    // A colon without a space belongs to an address or a Windows path.
+    let end = [": ", ";"].into_iter().filter_map(|separator| text.find(separator)).min();
+    let condition = text[..end.unwrap_or(text.len())].to_owned();
     Some(Trouble::WarningEnded { kind: id.kind().to_owned(), condition })
 }
 
