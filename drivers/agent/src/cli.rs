@@ -62,6 +62,18 @@ pub(crate) enum CliCommand {
     ///
     /// If the agent runs with --config and without a terminal (for example as a service), SIGHUP reloads the
     /// configuration, like `bruit reload`. Otherwise SIGHUP makes the agent leave the cluster.
+    ///
+    /// Ignored signals stay ignored, as under nohup. The exit code is 0 after a leave, and 1 after a panic of
+    /// the core.
+    ///
+    /// `docker run --env-file` keeps quotes and comments as part of a value. The agent checks its options for
+    /// these, for control characters, and for an unexpanded ~ or variable. Such a number, keyword or address
+    /// is an error. So is such a path, unless it exists. Such a list of voters never creates the first
+    /// roster. A name, cluster, zone, tag or control socket is used as it is, with a warning.
+    ///
+    /// To correct a path that is in use, stop the agent and move its files first. A corrected name or cluster
+    /// is a different one, to which the state directory does not belong. An empty --name, --cluster or --bind
+    /// counts as not given.
     #[command(
         after_help = "Each option can also be set in the --config file or in an environment variable, \
                       such as BRUIT_BIND for --bind. The command line overrides the environment, which \
@@ -77,11 +89,25 @@ pub(crate) enum CliCommand {
     /// A journal is a recording of an agent's events, made with `bruit agent --journal`. Only the release
     /// that wrote a journal can replay it. For a journal from a different release, --events still lists the
     /// events.
+    ///
+    /// A journal keeps 8 files of 16 MiB, and deletes the oldest first. Each file starts with a snapshot, so
+    /// replay needs no earlier file, except with link-local IPv6 addresses. Replay reports gaps, and skips
+    /// corrupt files.
+    ///
+    /// Killing the agent loses no events, but a power failure can. On a full disk, recording pauses until
+    /// there is space. Members that run concurrently need separate directories.
     Replay(ReplayArgs),
     /// Generate an encryption key.
     ///
     /// The key is printed to standard output, and its id to standard error. Every agent needs the key in the
     /// file passed to `bruit agent --keyring FILE`.
+    ///
+    /// Each line of that file is a key (32 bytes in base64), or the word `unsealed`, which allows unencrypted
+    /// traffic. `#` starts a comment. A rotation adds `replaces ID since TIME` to its key, and members send
+    /// each other only such keys. Logs and journals contain only the ids of keys.
+    ///
+    /// A file has at most five entries, including `unsealed`. Commands write at most four, which leaves room
+    /// for a concurrent rotation.
     Keygen {
         /// Add the key as the first line of this file instead of printing it. The file is created if it does
         /// not exist.
@@ -89,6 +115,9 @@ pub(crate) enum CliCommand {
         add: Option<PathBuf>,
         /// Derive the key from a passphrase, read from the terminal or standard input. The same passphrase
         /// and cluster name always give the same key. A random key is stronger.
+        ///
+        /// One captured datagram allows an offline dictionary attack, so use a passphrase only if you cannot
+        /// distribute a file. The derivation is Argon2id, with 64 MiB and three passes.
         #[arg(long, requires = "cluster")]
         passphrase: bool,
         /// Use the passphrase exactly as typed. By default it is normalised to Unicode NFC.
@@ -127,6 +156,8 @@ pub(crate) enum CliCommand {
     /// This command prints each archived roster in the format that `bruit roster set` accepts. It also lists
     /// the archived keys of the member map and the KV store, and each copy of the registers that was
     /// archived, replaced or damaged.
+    ///
+    /// bruit never deletes an archive. `bruit health` warns while a replaced copy of the registers exists.
     ///
     /// To restore the state of a different cluster, start an agent with the same state directory, and pass
     /// that cluster's name to `bruit agent --cluster`.

@@ -36,6 +36,9 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_name = "ADDR", default_value = "", hide_default_value = true, value_parser = trimmed)]
     pub(crate) bind: String,
     /// The member name, which must be unique in the cluster. The default is the host name and the port.
+    ///
+    /// A name has at most 64 bytes. Of two agents with one name, the second exits. An agent that has been
+    /// running alone counts as the second.
     #[arg(long, value_parser = trimmed)]
     pub(crate) name: Option<String>,
     /// The numeric member id. By default it is derived from the name.
@@ -43,6 +46,8 @@ pub(crate) struct AgentArgs {
     pub(crate) id: Option<u64>,
     /// The seeds: addresses of members to contact in order to join the cluster. Give them as host:port,
     /// separated by commas or spaces. If the list is empty, the agent starts a new cluster.
+    ///
+    /// Write IPv6 as `[2001:db8::7]:7946`, or with an interface as `[fe80::7%eth0]:7946`.
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) join: Vec<String>,
     /// The directory for state that must survive a restart.
@@ -92,7 +97,7 @@ pub(crate) struct AgentArgs {
     /// Keep a voter that has lost its disk from causing a second leader. Pass it to all agents.
     ///
     /// Such a voter abstains until a majority of the voters confirms its roster. If half or more of the
-    /// voters lose their disks, you must force the roster. This option sets `election.confirm_roster`.
+    /// voters lose their disks, you must run `bruit recover`. This option sets `election.confirm_roster`.
     #[arg(long)]
     pub(crate) confirm_roster: bool,
     /// This member's election priority, from 0 to 4294967295. The highest priority wins.
@@ -161,7 +166,7 @@ pub(crate) struct ConfigArgs {
 pub(crate) enum Preset {
     /// For one data centre.
     Lan,
-    /// Like lan, with a failover in five seconds. A pause of four seconds costs a lock.
+    /// Like lan, with a quarter of the lease. A pause of four seconds costs a lock.
     Fast,
     /// For a cluster across continents.
     Wan,

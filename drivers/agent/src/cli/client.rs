@@ -115,6 +115,9 @@ pub(crate) enum ClientCommand {
     ///
     /// For each member, the table shows the time since the last contact, the round-trip time, and how often
     /// the member has changed in the last ten minutes. Members with problems are listed first.
+    ///
+    /// The second line shows the agent's health. It starts with OLD if the agent has not responded for 3
+    /// seconds, and with WAITING if the agent has exited. Press q to quit.
     Top,
     /// Send a query to members and print their responses.
     ///
@@ -189,12 +192,22 @@ pub(crate) enum ClientCommand {
     /// a quorum. The first member of a cluster, started without seeds, becomes healthy a few seconds after it
     /// starts.
     ///
+    /// A voter must also vote again after its start, and have a confirmed roster and a current copy of the
+    /// registers. A member that is not in its --voters list must reach a voter or learn the roster. A member
+    /// with a bad link is not healthy.
+    ///
     /// Exit codes: 0 healthy, 1 not healthy, 2 no agent reachable.
     Health,
     /// Check that it is safe to stop a voter.
     ///
     /// It is safe if all other voters respond, are healthy and form a majority, and the registers serve or are
     /// unused. Any member can run the check. It reserves nothing, so stop only one voter at a time.
+    ///
+    /// Each remaining voter rehearses the stop: it writes to its disk, and must reach a majority without the
+    /// help of the voter that will stop.
+    ///
+    /// Differing leases are only a warning, so that a rolling restart can change them. However, the check
+    /// refuses the stop of a voter that has the longer lease and no state directory to remember it.
     ///
     /// Exit codes: 0 safe, 1 not safe, 2 no agent reachable.
     CanStop {
@@ -209,8 +222,11 @@ pub(crate) enum ClientCommand {
     /// Makes the survivors the only voters, waits for their leader, and recovers the registers from their latest
     /// copy. Acknowledged writes may be lost. Afterwards, add new voters with `bruit roster add`.
     ///
-    /// The command refuses while another voter is alive. It cannot see a voter behind a network partition, so make
-    /// sure that the others have stopped, or a lock can have two holders. It is safe to repeat the command.
+    /// The first survivor calls the other voters for ten seconds, and the command refuses if one is alive. It
+    /// cannot see a voter behind a network partition, so make sure that the others have stopped, or a lock
+    /// can have two holders. It is safe to repeat the command.
+    ///
+    /// If a reduction of the lease is unfinished, first stop all voters for five of the former leases.
     ///
     /// Exit codes: 0 recovered, 1 refused or timed out, 2 no agent reachable, 3 usage error, 5 outcome unknown.
     Recover {
@@ -233,6 +249,9 @@ pub(crate) enum ClientCommand {
     ///
     /// A domain is a group of nodes in the roster, such as a data centre. The nodes of an inactive domain
     /// leave the cluster, and rejoin when the domain is activated.
+    ///
+    /// If a whole domain stops responding, it may only be partitioned. Its nodes are therefore suspect-down
+    /// instead of down for the first minute (`quorum.probation`).
     Domains {
         #[command(subcommand)]
         subcommand: Option<Domains>,
@@ -252,6 +271,26 @@ pub(crate) enum ClientCommand {
     /// The exit code is normally the command's own. It is 124 if the lock was not free in time, 126 or 127 if
     /// the command cannot be run, and 143 if the lock was lost. It is 125 if the request was rejected, no
     /// agent is reachable, or --try cannot determine the lock's state.
+    ///
+    /// If a signal kills the command, `bruit lock` ends with the same signal, or as PID 1 with 128 plus its
+    /// number. A suspended command keeps its lock, and a suspended waiter is skipped. Background processes
+    /// get 2s to finish after the command exits, or 0.2s if a signal killed it. A nested request for the same
+    /// lock fails; it is detected through BRUIT_LOCK_TOKENS.
+    ///
+    /// A supervisor process stops the job, with these limits. A process of another user, as under sudo, keeps
+    /// the lock held, but survives its loss. The job also survives if the supervisor is suspended or the host
+    /// is paused. If `bruit lock` and the supervisor both get SIGKILL, only the command's first process dies,
+    /// unless it is setuid or has a file capability. With hidepid on /proc, hidden descendants of a hidden
+    /// process get SIGKILL without SIGTERM.
+    ///
+    /// On macOS, and on Linux if /proc does not show the job's processes, the supervisor stops the job's
+    /// process group instead. Processes that leave that group are not stopped, and do not keep the lock held.
+    /// On Linux without /proc, `argv[0]` must name the bruit executable.
+    ///
+    /// Such a process group takes over the terminal when it starts, or in a pipeline when it first uses the
+    /// terminal. Ctrl-C and Ctrl-Z then reach only the command, and a pager in the same pipeline cannot read
+    /// the terminal. Before the takeover, a command that ignores SIGTTIN, as `timeout` does, can hang on
+    /// terminal input while it holds the lock.
     Lock(LockArgs),
     /// List lock holders and waiters.
     Locks {
@@ -443,6 +482,9 @@ pub(crate) enum Tags {
         member: Option<String>,
     },
     /// Set tags on this member. Its other tags are kept.
+    ///
+    /// With a state directory, the change survives a restart. `bruit agent --tag` overrides it only if that
+    /// option's value has changed since the previous start.
     Set {
         /// The tags, such as role=db.
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = tag)]
@@ -464,6 +506,8 @@ pub(crate) enum Keys {
     /// Members distribute the new key to each other and write it to their key files. The old keys are still
     /// accepted for `membership.forget_after` (one day by default), so that offline members can rejoin
     /// automatically.
+    ///
+    /// After two concurrent rotations, all members have both new keys. The next rotation replaces both.
     ///
     /// Do not use this command after a key has leaked: an attacker with an old key could read the new one.
     /// Instead, add a new key to every key file with `bruit keygen --add`.
@@ -504,6 +548,13 @@ pub(crate) enum RosterCommand {
     /// Three TOML options may precede the nodes. `rule` selects the quorum rule: "majority" (the default),
     /// "active-domains" or "always". `closed = true` hides members that are not in the roster.
     /// `inactive = ["east"]` deactivates the listed domains.
+    ///
+    /// Under "active-domains", only the voters of active domains count. Under "always", every running member
+    /// has the quorum. The other rules need at least one voter.
+    ///
+    /// Quote names that contain dots. A domain has at most 32 bytes. A node needs an `id` if its agent runs
+    /// with --id. `removed = true` marks a removed voter, which counts as down. The output of `bruit roster
+    /// show --json` is also accepted.
     Set {
         /// The file, or - for standard input.
         file: PathBuf,
@@ -530,6 +581,8 @@ pub(crate) enum Domains {
         domain: String,
     },
     /// Deactivate a domain: its nodes leave the cluster.
+    ///
+    /// This does not end a lock before its deadline. The roster must have the rule "active-domains".
     Deactivate {
         /// The name of the domain.
         domain: String,

@@ -31,6 +31,9 @@ pub(crate) struct HookArgs {
     pub(crate) on_event: Vec<String>,
     /// Serve health, metrics, members and the leader over HTTP at this address, such as 127.0.0.1:7980. The
     /// endpoint is read-only and has no authentication.
+    ///
+    /// The paths are /health, /metrics, /members and /leader. `/metrics?labels=none` omits the labels
+    /// `cluster` and `node`. The endpoint serves 64 concurrent clients, each for at most 20 seconds.
     #[arg(long, value_name = "ADDR", value_parser = addr)]
     pub(crate) http: Option<SocketAddr>,
 }

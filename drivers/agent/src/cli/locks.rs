@@ -20,6 +20,9 @@ pub(crate) struct LockArgs {
     pub(crate) attempt: bool,
     /// Keep the lock for at least this long after acquiring it, even if the command exits earlier. For
     /// periodic jobs, prefer `bruit schedule`.
+    ///
+    /// `bruit lock` still exits when the command does. The lock ends earlier if the agent stops, or if the
+    /// command cannot be started.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) min_hold: Option<Duration>,
     /// The lock's time to live: 1.2s to 15s (the default) with the lan preset.

@@ -17,6 +17,9 @@ pub(crate) struct QueryArgs {
     pub(crate) text: OsString,
     /// Send the query directly to this member, given by name or by id such as n42, and to no others. May be
     /// repeated, up to 64 times.
+    ///
+    /// The query name then counts towards the size limit. An unknown member fails the command before anything
+    /// is sent.
     #[arg(long, value_name = "MEMBER")]
     pub(crate) to: Vec<String>,
     /// Query only members with this tag. May be repeated.

@@ -200,6 +200,18 @@ impl StateError {
 }
 
 /// An open state directory of one member. It is locked until this value is dropped.
+///
+/// Besides one file per slot, the directory has the file `lock`, which names the process that used it last.
+/// Without that file, the locks and shards of a crashed process move only when they have expired. `life.slot`
+/// names the cluster and the member, and the agent keeps changed tags in `tags.json`. A running member
+/// recreates deleted files within seconds. A file in a newer format is rejected.
+///
+/// A member starts on a full or read-only disk if it has used the directory in this cluster before. It fails
+/// if the wall clock is then earlier than the previous start, because an epoch could be reused.
+///
+/// A voter needs room for two register tables and two logs of up to 1 MiB. The write-ahead log takes 256 KiB
+/// to 2 MiB more; without that space, commits are slower. Writes of maps, KV keys and registers never use the
+/// last MiB of the disk, or the last eighth of a disk below 8 MiB.
 #[derive(Debug)]
 pub struct StateDir {
     path: PathBuf,

@@ -153,6 +153,9 @@ impl KeyFile {
     /// The file is replaced atomically, and keeps its owner and mode. A key that is already present is not
     /// added again.
     ///
+    /// On Windows, the new file inherits the access rights of its directory instead, and bruit does not check
+    /// them. Keep the key file and the state directory in a private parent directory there.
+    ///
     /// # Errors
     ///
     /// Fails if the file is unusable, cannot be written, or is full (four entries).
