@@ -10,7 +10,7 @@ use axum::routing::get;
 use bruit::tokio::{Bruit, Metrics, ShardTasks};
 use ledger::{Checkpoint, World};
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal;
 
 /// Invents events, and prints the results.
 #[derive(Clone)]
@@ -34,19 +34,22 @@ impl World for Console {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
-    let mut sigterm = signal(SignalKind::terminate())?;
+    #[cfg(unix)]
+    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
+    #[cfg(windows)]
+    let mut terminate = signal::windows::ctrl_c()?;
     let listener = TcpListener::bind(std::env::var("LEDGER_HTTP").unwrap_or("127.0.0.1:8080".into())).await?;
 
     let (bruit, partitions) = tokio::select! {
         started = ledger::start(Console) => started?,
-        _ = sigterm.recv() => return Ok(()),
+        _ = terminate.recv() => return Ok(()),
     };
     let routes = probes(bruit.clone()).route("/accounts/{key}", get(move |key| lookup(partitions, key)));
     tokio::spawn(axum::serve(listener, routes).into_future());
 
     tokio::select! { biased;
         reason = bruit.stopped() => return Err(reason.into()),
-        _ = sigterm.recv() => {}
+        _ = terminate.recv() => {}
     }
     bruit.leave(ledger::LEAVE_WITHIN).await?;
     Ok(())

@@ -1,7 +1,7 @@
 use std::{error::Error, sync::Arc, time::Duration};
 
 use bruit::tokio::{Builder, Shard, ShardSet, TaskResult};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal;
 
 /// Sends an order, given its queue and its number.
 type Warehouse = Arc<dyn Fn(u16, u64) + Send + Sync>;
@@ -9,9 +9,12 @@ type Warehouse = Arc<dyn Fn(u16, u64) + Send + Sync>;
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt::init();
-    let mut sigterm = signal(SignalKind::terminate())?;
+    #[cfg(unix)]
+    let mut terminate = signal::unix::signal(signal::unix::SignalKind::terminate())?;
+    #[cfg(windows)]
+    let mut terminate = signal::windows::ctrl_break()?;
     let shutdown = async {
-        tokio::select! { _ = sigterm.recv() => {}, _ = tokio::signal::ctrl_c() => {} }
+        tokio::select! { _ = terminate.recv() => {}, _ = signal::ctrl_c() => {} }
     };
     run(Arc::new(|queue, order| println!("queue {queue}: order {order}")), shutdown).await
 }
