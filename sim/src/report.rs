@@ -24,6 +24,9 @@
 //! ```
 //!
 //! [`Report::write`] writes the page to a file. The page is self-contained and works offline.
+//!
+//! A report shows up to 1,000 members and the last 120,000 datagrams, and stays below 10 MB. For up to 60
+//! members, it also explains the cause of a failure.
 
 mod columns;
 mod datagrams;

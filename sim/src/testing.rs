@@ -64,6 +64,9 @@ use run::Runner;
 pub use summary::{Situation, Summary};
 
 /// The default kinds of fault, which every distributed application encounters.
+///
+/// Clocks drift by up to 1 %, or 2 % for an `App` without voters. With voters and a lease of up to a minute,
+/// two of five runs begin with pauses or isolations of six leases, so that shards and locks move and return.
 pub const FAULTS: &[Kind] = &[
     Kind::Loss,
     Kind::Bursts,
@@ -85,7 +88,7 @@ pub const FAULTS: &[Kind] = &[
 /// them with [`Test::with`].
 ///
 /// They are rolling restarts, late joins, full stops, failing or slow disks, steps of the wall clock, thin
-/// links, and faults of the leader.
+/// links, and faults of the leader. A step of the wall clock is at most a minute.
 pub const DEPLOYMENT_FAULTS: &[Kind] = &[
     Kind::Leaves,
     Kind::LateJoins,
@@ -216,7 +219,7 @@ impl<A: App> Test<A> {
 
     /// Sets the number of voters. The first members, starting at `n1`, become voters. If the cluster has
     /// fewer members than this number, all members vote. Voters grant leases and locks, as with the drivers'
-    /// `voters` option.
+    /// `voters` option. In a voter list of your own, `n1` is `NodeId(1)`.
     ///
     /// The voters skip the start-up waits at their first start, so locks exist while faults are active.
     /// Unless you set a [`config`](Self::config), they also use `election.durable`, so that fencing tokens
@@ -343,7 +346,7 @@ impl<A: App> Test<A> {
         self
     }
 
-    /// Adds a liveness property, which must become true and stay true after all faults have healed.
+    /// Adds a liveness property, which must become true after all faults have healed, and then hold for 2 s.
     /// [`within`](Self::within) sets the time limit.
     pub fn finally(
         self,

@@ -33,6 +33,28 @@
 //! Each process has a paused, single-threaded runtime, whose timers fire up to 10 ms late. Its node uses the
 //! simulator's clocks, network, DNS, randomness and disk. The service's own sockets, files and threads are
 //! **not simulated**: replace them with fakes in the shared state.
+//!
+//! # Differences from production
+//!
+//! - A process has one node. `dedicated_thread` and `journal` have no effect. A key file is read once, from
+//!   the real disk. Multicast and a peers file fail the start.
+//! - A Tokio socket, a signal handler or `block_in_place` fails the test. So does a panic that is caught. An
+//!   error of a shard's or a singleton's task is only logged.
+//! - Tokio's `Instant` restarts with the process, so give shared fakes `host.wall_clock()`.
+//! - The destructors of a crashed process run only after the run. Do not hold a lock of the shared state
+//!   across an `await`, and keep bruit's handles out of that state.
+//! - A service that returns is restarted within 3 s. Every restart counts as a reboot: the process does not
+//!   know when its predecessor ended, so locks and shards can stay blocked for longer than in production.
+//!
+//! # Determinism
+//!
+//! The test repeats a failing seed and two passing ones, and warns if their traffic or notes differ. Besides
+//! real clocks and `HashMap` iteration, these are the usual causes:
+//!
+//! - `spawn_blocking` and `tokio::fs`, during which seconds of simulated time pass. Use a fake that sleeps.
+//! - `select!` without `biased;`, or several receivers of a `watch` channel. To seed Tokio's choices, set
+//!   `RUSTFLAGS="--cfg tokio_unstable"`.
+//! - Tasks whose drop order matters after the service returns. Await or abort them first.
 
 mod environment;
 mod executor;
@@ -236,7 +258,7 @@ impl<S: 'static> Test<S> {
         self
     }
 
-    /// Adds a liveness property, which must become true and stay true after all faults have healed.
+    /// Adds a liveness property, which must become true after all faults have healed, and then hold for 2 s.
     pub fn finally(
         self,
         name: impl AsRef<str>,
@@ -329,8 +351,8 @@ impl<S: 'static> Test<S> {
         self
     }
 
-    /// Lets tasks panic with a message that contains `text`, to test how the service recovers. Any other panic still
-    /// fails the run.
+    /// Lets tasks panic with a message that contains `text`, to test how the service recovers. Any other
+    /// panic still fails the run.
     pub const fn expect_panic(mut self, text: &'static str) -> Self {
         self.inner.settings.expected_panic = Some(text);
         self

@@ -97,15 +97,16 @@ impl<'a> Context<'a> {
         self.now
     }
 
-    /// Returns the time since 1970 on the wall clock. Unlike [`now`](Self::now), it can jump in either direction.
+    /// Returns the time since 1970 on the wall clock. Unlike [`now`](Self::now), it can jump in either
+    /// direction.
     #[must_use]
     #[doc(alias("SystemTime", "unix time"))]
     pub fn wall_clock(&self) -> Duration {
         Duration::from_nanos(self.backend.wall_nanos())
     }
 
-    /// Returns the fencing token if this member is the leader now. It reads the clock afresh, so call it before each
-    /// step of a leader's duty.
+    /// Returns the fencing token if this member is the leader now. It reads the clock afresh, so call it
+    /// before each step of a leader's duty.
     #[must_use]
     #[doc(alias = "is_leader")]
     pub fn leader_token(&self) -> Option<u64> {
@@ -141,8 +142,8 @@ impl<'a> Context<'a> {
     /// Broadcasts a message to all members, including this one.
     ///
     /// # Errors
-    /// Fails if the node rejects the message, for example because it has not joined yet. In [`App::start`], the
-    /// message waits for the join instead.
+    /// Fails if the node rejects the message, for example because it has not joined yet. In [`App::start`],
+    /// the message waits for the join instead.
     pub fn broadcast(
         &mut self,
         topic: impl Into<String>,
@@ -174,12 +175,12 @@ impl<'a> Context<'a> {
         Ok(version)
     }
 
-    /// Returns the keys of the KV store that have changed since the start or the previous call, with their current
-    /// values. Call it at each [`Notice::KvChanged`].
+    /// Returns the keys of the KV store that have changed since the start or the previous call, with their
+    /// current values. Call it at each [`Notice::KvChanged`].
     ///
     /// # Errors
-    /// Fails if more than `limits::CHANGES_MAX` changes have passed. Read your keys again with [`Node::kv`]; the next
-    /// call continues from here.
+    /// Fails if more than `limits::CHANGES_MAX` changes have passed. Read your keys again with [`Node::kv`];
+    /// the next call continues from here.
     #[doc(alias = "watch")]
     pub fn kv_changes(&mut self) -> Result<Vec<Change<'static>>, Resync> {
         let cursor = self.node().kv().cursor();
@@ -312,14 +313,15 @@ impl<'a> Context<'a> {
         self.state.wake = Some(self.now + after.max(Duration::from_nanos(1)));
     }
 
-    /// Sends a datagram to another application. It may be lost, delayed, duplicated or corrupted. Do not rely on
-    /// its encryption.
+    /// Sends a datagram to another application. It may be lost, delayed, duplicated or corrupted. Do not rely
+    /// on its encryption.
     ///
-    /// **To the address of a known member**, the nodes carry it to [`App::datagram`], and a reply to `from` returns in
-    /// the same way. That needs release 0.1.7 on both sides, and at most `mtu` less 97 bytes. A congested node drops
-    /// such datagrams in favour of its own messages.
+    /// **To the address of a known member**, the nodes carry it to [`App::datagram`], and a reply to `from`
+    /// returns in the same way. That needs release 0.1.7 on both sides, and at most `mtu` less 97 bytes. A
+    /// congested node drops such datagrams in favour of its own messages.
     ///
-    /// **Any other datagram** leaves through the event loop's socket for `port`. A member's own socket ignores it.
+    /// **Any other datagram** leaves through the event loop's socket for `port`. A member's own socket
+    /// ignores it.
     pub fn send(&mut self, port: Port, to: SocketAddr, bytes: &[u8]) {
         let node = self.node.as_deref().filter(|_| port != BRUIT_PORT);
         let member = node.and_then(|node| self.state.receiver(to, bytes.len(), node));
@@ -330,6 +332,7 @@ impl<'a> Context<'a> {
     /// durable; a crash before that loses the write.
     ///
     /// A host keeps the file in its state directory, and **stops if it has none**. Names of up to 80 bytes are portable.
+    /// The host adds a checksum, keeps a copy in memory, and logs and retries a failed write.
     pub fn write(&mut self, file: impl Into<String>, bytes: impl Into<Vec<u8>>) {
         self.backend.write(file.into(), bytes.into());
     }
