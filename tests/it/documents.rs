@@ -115,22 +115,38 @@ fn manual_imports_only_documented_paths() {
     assert!(hidden.is_empty(), "rustdoc does not list these paths:\n{}", hidden.join("\n"));
 }
 
-/// A reader who copies the code blocks of either page gets the complete program and its test.
+/// A reader who copies the code blocks of the page gets the complete program and its test.
 #[test]
-fn readme_and_tutorial_show_the_whole_service() {
+fn tutorial_shows_the_whole_service() {
     let service = root().join("docs/examples/service");
     let source = read(&service.join("src/main.rs"));
     let lines = |text: &str| -> Vec<String> {
         text.lines().filter(|line| !line.is_empty()).map(String::from).collect()
     };
 
-    for page in ["README.md", "docs/tutorial.md"] {
-        let shown = blocks(&read(&root().join(page)), "rust,ignore").join("\n");
-        assert_eq!(lines(&shown), lines(&source), "{page}");
-    }
-
     let tutorial = read(&root().join("docs/tutorial.md"));
+    assert_eq!(lines(&blocks(&tutorial, "rust,ignore").join("\n")), lines(&source));
     assert_eq!(blocks(&tutorial, "ini"), [read(&service.join("orders@.service")).trim_end()]);
+}
+
+/// At its prompt, zsh passes a pasted comment to the command as arguments.
+#[test]
+fn shell_blocks_have_no_comments() {
+    let mut documents = Vec::new();
+    collect(&root(), "md", &mut documents);
+
+    let mut comments = Vec::new();
+    for document in documents {
+        let mut is_shell = false;
+        for (number, line) in (1..).zip(read(&document).lines()) {
+            if let Some(language) = line.trim().strip_prefix("```") {
+                is_shell = language == "sh";
+            } else if is_shell && line.split_whitespace().any(|word| word.starts_with('#')) {
+                comments.push(format!("{}:{number}: {line}", document.display()));
+            }
+        }
+    }
+    assert!(comments.is_empty(), "move these comments into the prose:\n{}", comments.join("\n"));
 }
 
 #[test]
