@@ -12,6 +12,12 @@ use crate::base::id::NodeId;
 ///
 /// Pass it to a handle's `spawn_shards` to run a task for each shard that this member owns. A driver of a bare
 /// [`Node`](crate::Node) uses [`Command::OpenShards`](crate::Command::OpenShards).
+///
+/// A member can open 16 sets, with 8,192 shards in total. Each member gets its exact share, rounded up or
+/// down. A set of one shard runs on a member with the highest weight, and can move when a member joins.
+///
+/// An open set reserves the locks `bruit.NAME/SHARD` and the member map key `bruit.shards/NAME`. Do not use
+/// these names on other members either: such a lock would block its shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ShardSet {
@@ -166,6 +172,10 @@ pub enum ShardsState {
     Closed,
     /// The application has dropped a shard three times in a row, or this process replaces one that crashed.
     /// For a time that doubles with each failure, this member gains only shards that no other member takes.
+    ///
+    /// In `lan`, work that lasts 10 s resets a shard's count of failures, and a minute without a failure
+    /// after the backoff resets the backoff. If a crashed member's name does not return, the next new worker
+    /// within about ten minutes backs off instead.
     BackingOff {
         /// The number of consecutive failures.
         failures: u8,

@@ -52,6 +52,11 @@ impl Kv {
     /// members. The sync takes a few seconds after startup. Returns `false` on timeout.
     ///
     /// Until the sync completes, existing keys may appear to be missing, and conditional writes are rejected.
+    ///
+    /// If all members have just started, the sync takes ten probe intervals. A member without seeds or peers
+    /// waits 12 s in `lan`, so that its cluster can contact it first. A member whose seeds do not respond
+    /// waits until it makes contact. So does one whose voter list names another member, unless it is a listed
+    /// voter without seeds.
     #[doc(alias = "initial sync")]
     pub async fn complete(&self, within: Duration) -> bool {
         wait(&self.shared, Topic::Kv, within, |driver| driver.node().kv().is_complete()).await

@@ -227,6 +227,8 @@ macro_rules! handle_methods {
         /// Call it in response to [`Notice::AdmissionAsked`](crate::Notice::AdmissionAsked), or later to
         /// change the decision.
         ///
+        /// A veto keeps the member hidden, and suppresses its broadcasts on this member.
+        ///
         /// # Errors
         ///
         /// Fails if the member is unknown, or if the node has not started or has stopped.
@@ -348,6 +350,8 @@ macro_rules! handle_methods {
         }
 
         /// Returns whether the node has stopped because it panicked, which is a bug in bruit.
+        ///
+        /// Subscriptions and waits then end, tokens are `None`, and commands fail with `Rejected::Stopped`.
         #[must_use]
         pub fn has_panicked(&self) -> bool {
             self.shared.lock().has_panicked()

@@ -35,6 +35,13 @@ macro_rules! voters_method {
         /// **A lock can have two holders if a majority of the voters loses its directories while other members run, or
         /// if a voter is restored from a backup with its `locks.slot`.** A member that is among its own
         /// [`voters`](Self::voters) fails to start without a state directory.
+        ///
+        /// The first start takes about five more seconds if a named voter is missing, or with a sole voter.
+        /// Locks that are still held when all voters stop stay reserved for about four leases after the next
+        /// start, unless the stop has lasted more than five leases and no host has rebooted. A member that
+        /// gets its vote later and has no state directory raises a warning, and waits as without this option.
+        ///
+        /// An explicit value takes precedence, such as `BRUIT_CONFIRM_ROSTER=0` or `BRUIT_LEASE_TERM=off`.
         #[doc(alias = "trust_disk", alias = "failover")]
         pub const fn persistent_voters(mut self, enabled: bool) -> Self {
             self.setup.has_persistent_voters = enabled;
@@ -127,6 +134,8 @@ macro_rules! builder_methods {
         /// The choice is part of the constructor, because the linker drops a layer only if no part of the program
         /// names it. The methods of an omitted layer fail with
         /// [`MissingLayer`](crate::errors::Rejected::MissingLayer), and readiness does not wait for that layer.
+        ///
+        /// The node refuses a state directory that contains data of an omitted layer.
         pub fn with_layers(layers: $crate::core::Layers, name: impl Into<String>, config: $crate::core::Config) -> Self {
             let setup = $crate::udp::NodeSetup::with_layers(layers, $crate::udp::Setup::new(name, config));
             Self { setup, keys: None $(, $other: None)* }

@@ -26,6 +26,9 @@ macro_rules! broadcast_methods {
         /// Broadcasts a message with options, such as delivery reports or a different method of initial
         /// dissemination ([`FirstPhase`](crate::FirstPhase)).
         ///
+        /// A report counts only the members that were alive when the message was sent. At most 64 reports can
+        /// be pending.
+        ///
         /// # Errors
         ///
         /// Fails for the same reasons as [`broadcast`](Self::broadcast), or if too many delivery reports are

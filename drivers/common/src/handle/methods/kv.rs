@@ -12,6 +12,14 @@ macro_rules! kv_methods {
         /// set a TTL, use [`write`](Self::write). [`Bruit::put`](crate::Bruit::put) writes to a different
         /// store: this member's map.
         ///
+        /// Each key costs every member about 250 bytes of memory, plus the key and the value. A write of 64
+        /// bytes costs every member about 300 bytes of traffic. Congestion never blocks or fails a write,
+        /// because only the last write of each key stays queued.
+        ///
+        /// A write from a wall clock that is ahead raises the timestamps of all members. Until real time
+        /// catches up, concurrent writes are not ordered by time. After a start with a clock that is behind,
+        /// writes can lose to older ones until the initial sync completes.
+        ///
         /// # Errors
         ///
         /// Fails if the key or the value is too long, if the KV store is full, or if the node has stopped.

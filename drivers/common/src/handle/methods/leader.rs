@@ -102,6 +102,19 @@ macro_rules! leader_methods {
         /// The voters must [grant leases](crate::ElectionMode::Lease). This member does not have to be a
         /// voter.
         ///
+        /// A name has 1 to 255 bytes, and a member can hold or await 1,024 locks, not counting shards. Beyond
+        /// 131,072 holders and waiters in the cluster, further requests keep waiting, and `locks_refused`
+        /// counts them. Even a free lock takes a round trip, so a wait with a timeout of zero fails.
+        ///
+        /// A crashed holder that restarts on its state directory frees its locks one lease after that start.
+        /// That needs Linux and no reboot in between. It does not apply to the leader, or to an agent that
+        /// has given a client a deadline.
+        ///
+        /// If a holder does not report to a new leader, its lock stays blocked for 4/3 of the TTL, rounded up
+        /// to whole leases. So do the other names in the same one of 1,024 hash buckets: about 9% of all
+        /// names if a crashed leader held 100 locks. If a voter that elected the new leader has only just
+        /// restarted, or if the voters have just changed, all free locks wait for about four leases.
+        ///
         /// # Errors
         ///
         /// Fails if the cluster has no voters that grant leases yet, if the name is empty or too long, if
@@ -116,6 +129,9 @@ macro_rules! leader_methods {
         /// lock is lost if no leader has renewed it for `ttl`, and its work must then stop within a third of
         /// `ttl`. A lock whose TTL is shorter than two leases (`election.lease`) may not survive a crash of
         /// the leader. Requests for the same name may have different TTLs.
+        ///
+        /// Prefer one TTL for each name: a new leader waits for the longest TTL among a missing holder and
+        /// its waiters. A holder renews six times per TTL, so a shorter TTL causes more traffic.
         ///
         /// # Errors
         ///

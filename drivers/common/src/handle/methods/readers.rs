@@ -37,6 +37,9 @@ macro_rules! reader_methods {
         /// Sends a query to all members or to a subset. This member can also be a recipient. Responses are
         /// yielded as they arrive.
         ///
+        /// To avoid a burst at the requester, members delay their responses by up to 5 ms times the cluster
+        /// size.
+        ///
         /// # Errors
         ///
         /// Fails for the same reasons as [`broadcast`](Self::broadcast), if the name or the payload is too

@@ -28,6 +28,12 @@ macro_rules! register_methods {
         ///
         /// [`Lock::registers`](crate::Lock::registers) and [`Shard::registers`](crate::Shard::registers)
         /// choose the fence for you. Requests without a fence are never checked.
+        ///
+        /// A request can take longer than the lock's time to stop, so check the token again afterwards.
+        ///
+        /// The registers record the tokens of 16,384 locks, and then drop the oldest fence of a free lock. A
+        /// holder with a lower token that has not used the registers yet then gets `Fenced`, and loses its
+        /// lock.
         #[must_use]
         pub fn fenced(&self, fence: Fence) -> Self {
             Self::new(self.client.fenced(fence))
@@ -36,8 +42,9 @@ macro_rules! register_methods {
         /// Returns a handle whose requests each end within `timeout`. It cannot extend `registers.timeout`.
         ///
         /// Use it instead of abandoning a call, which cancels nothing. A write that cannot be sent in time is
-        /// withdrawn, and fails as `Unavailable` or `Rejected`: it was not applied. Under overload that happens
-        /// early, so that the other writes still succeed. A sent write without a result fails as `Unknown`.
+        /// withdrawn, and fails as `Unavailable` or `Rejected`: it was not applied. Under overload that
+        /// happens early, so that the other writes still succeed. A sent write without a result fails as
+        /// `Unknown`.
         #[must_use]
         #[doc(alias("timeout", "deadline"))]
         pub fn within(&self, timeout: ::core::time::Duration) -> Self {
@@ -206,6 +213,9 @@ macro_rules! register_methods {
         ///
         /// A request waits for at most `registers.timeout`. If 64 requests are in flight, it first waits up
         /// to that long in a queue. A fenced read with an unknown outcome is repeated once.
+        ///
+        /// A write fails as `Unavailable` once it has waited for half of the timeout behind this member's
+        /// earlier writes to its key.
         ///
         /// # Errors
         ///

@@ -16,6 +16,10 @@ macro_rules! shard_methods {
         ///
         /// Shards need [voters](crate::Builder::voters), as locks do. A set can be opened before the join.
         ///
+        /// Keep taking shards from the handle, because the member also owns those that you have not taken.
+        /// Drop each shard when its work has stopped: keeping it stalls the hand-over, and an early drop
+        /// counts as a failure.
+        ///
         /// # Errors
         ///
         /// Fails with [`Rejected::ShardsOpen`](crate::Rejected::ShardsOpen) if the set is already open; clone
@@ -99,6 +103,11 @@ macro_rules! shard_methods {
         /// With a member of release 0.1.4 at either end or in between, the limits are 900 and 1,024 bytes, and 8
         /// requests in flight to one owner.
         ///
+        /// Outgoing requests, incoming requests, responses and partial messages each have 16 MiB of memory,
+        /// of which one shard or peer gets at most half. With `Config::small`, each has 32 KiB, and a request
+        /// or response has at most 4 KiB. All requests to one owner share a path, so a burst of large
+        /// payloads can delay the others or make them fail as `Overloaded`.
+        ///
         /// # Errors
         ///
         /// After [`Unknown`](crate::RequestError::Unknown), **the request may have been handled**, so repeat
@@ -115,6 +124,8 @@ macro_rules! shard_methods {
         }
 
         /// Sends a request like [`request`](Self::request), and waits up to `within`.
+        ///
+        /// `Unavailable` is reported at 90% of that time. Another member keeps a request for at most an hour.
         ///
         /// # Errors
         ///

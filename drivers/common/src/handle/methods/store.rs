@@ -10,6 +10,9 @@ macro_rules! store_methods {
         /// The value replicates asynchronously, and is removed when this member is removed. For data that
         /// must outlive the member, use [`Kv::put`](crate::Kv::put), as in `bruit.kv().put(key, value)`.
         ///
+        /// If this member writes faster than a reader can receive, that reader sees no updates to the map
+        /// until the writes slow down.
+        ///
         /// # Errors
         ///
         /// Fails if the key or the value is too long, if the map is full, or if the node has stopped.
