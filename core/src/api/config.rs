@@ -230,8 +230,8 @@ pub struct MembershipConfig {
     /// last flap.
     pub flap_half_life: Duration,
     /// The number of recent returns from Down (the flap count) at which a member stays Down in the local view
-    /// until it is stable. At most 8. With 0, returning members are always shown immediately, and this member neither
-    /// reports nor hides a [bad link](crate::Node::has_bad_link).
+    /// until it is stable. At most 8. With 0, returning members are always shown immediately, and this member
+    /// neither reports nor hides a [bad link](crate::Node::has_bad_link).
     ///
     /// The member is shown again after a period without suspicions. That period is the maximum suspicion
     /// timeout, doubled for each counted return and capped at ten minutes. Only the view is affected: the
@@ -427,7 +427,7 @@ impl Config {
         Self::with_membership(cluster.into(), MembershipConfig::lan())
     }
 
-    /// Returns the preset for a failover in about five seconds. It is `lan` with a lease of 1.25 s.
+    /// Returns the preset for a faster failover. It is `lan` with a lease of 1.25 s.
     ///
     /// In return, a holder that reaches no leader for about 3 s loses its locks and shards, and must stop
     /// within 1.25 s. Choose it for short, checkpointed work on hosts that do not pause. Before you change
@@ -611,7 +611,8 @@ impl Config {
 /// The bytes of a digest of the shared settings that stand for `election.lease` and `election.drift_ppm`.
 pub(crate) const LEASE_DIGEST_MASK: u64 = 0xffff;
 
-/// Returns the grant of the preset whose lease has this digest. Releases before 0.1.7 advertise only the digest.
+/// Returns the grant of the preset whose lease has this digest. Releases before 0.1.7 advertise only the
+/// digest.
 pub(crate) fn grant_of_preset(digest: u64) -> Option<Duration> {
     let mut presets = [Config::wan(""), Config::lan(""), Config::local(""), Config::fast("")].into_iter();
     let preset = presets.find(|preset| (preset.shared_digest() ^ digest) & LEASE_DIGEST_MASK == 0)?;

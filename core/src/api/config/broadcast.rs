@@ -146,9 +146,21 @@ pub struct BroadcastConfig {
     /// last messages of each live sender from a flood (rule C5).
     /// Store updates in transit have a separate budget of the same size.
     ///
-    /// Default 4 MiB (not benchmarked). The cache limits how much can be recovered after a partition, so set
-    /// it to the broadcast rate times the longest partition that must lose nothing. Every member needs this
-    /// memory.
+    /// Default 4 MiB (not benchmarked), which every member needs in memory. A message takes about 130 bytes
+    /// in addition to its topic and payload, so the default holds about 21,000 short messages. A sender keeps
+    /// its own unacknowledged messages longest.
+    ///
+    /// To survive a partition without loss, the unprotected part of the cache must hold everything that all
+    /// members broadcast during these times:
+    ///
+    /// - The partition.
+    /// - The restart of the repair: about 2 s, or the time to heal if the member was marked down (rule B8).
+    /// - The catch-up, if the stream continues and is faster than the repair. Multiply the first two times by
+    ///   `stream rate / repair rate - 1`.
+    ///
+    /// The repair sends the oldest messages first, and gets up to three quarters of the member's link. It
+    /// fetches at most 256 messages of one sender per round trip, or 12 that exceed 1 KiB. For example, the
+    /// default holds 7.4 s of a stream of 500 kB/s, and covers a partition of 5 s on a link of 10 Mbit/s.
     ///
     /// Below 256 KiB, as in [`Config::small`](crate::Config::small), the cache has no such protected
     /// share. The node then also keeps fewer finished relay tasks and arrival times, and frees idle send
@@ -162,6 +174,11 @@ pub struct BroadcastConfig {
     ///
     /// Default 1 MiB (not benchmarked). Low values reject bursts. High values increase the latency at the end
     /// of a burst.
+    ///
+    /// On long paths this limits the throughput, because an acknowledgement takes up to three round trips in
+    /// a large cluster. With a round trip of 150 ms, the default allows about 6 MB/s in a small cluster, and
+    /// 2 MB/s in a large one. For more, raise this setting and `cache_bytes_max`. A member receives at most
+    /// 2 MiB per round trip in any case.
     pub pending_bytes_max: u32,
     /// The maximum bytes per second that this node sends in broadcast-only datagrams, including relayed
     /// messages. At least 64 KiB.
@@ -172,6 +189,10 @@ pub struct BroadcastConfig {
     /// Default [`u32::MAX`]: only congestion control limits the rate. Multicast has no feedback, and is then
     /// limited to 16 MiB per second (not benchmarked). Set a limit to reserve bandwidth, or for a metered
     /// link.
+    ///
+    /// On an asymmetric link, leave room for acknowledgements. A receiver sends about four per round trip to
+    /// each sender, and at most 500 per second. With a round trip of 30 ms, a stream of 500 kB/s needs about
+    /// 120 kbit/s of the return path.
     pub rate_bytes_max: u32,
     /// **Shared.** The maximum size of a broadcast payload in bytes. 1 to 73,600, which is what the fragments
     /// of one message can carry in addition to a topic.
@@ -298,6 +319,8 @@ pub enum History {
     /// Deliver only messages sent since this node joined. To allow for clock drift, the node may also deliver
     /// a message that was sent shortly before the join. The margin is an eighth of the time that has passed
     /// since the join.
+    ///
+    /// When two clusters of several members merge, each side receives the broadcasts that the other caches.
     SinceJoin,
     /// Also deliver earlier messages that other members still cache.
     Cached,

@@ -48,6 +48,7 @@ pub struct ElectionConfig {
     /// former leases. If any voter has no disk, stop all voters for that long before you lower the value.
     ///
     /// Default 5 s (Chubby uses "a few seconds"), 1.25 s in `fast` (measured), 2 s in `local`, 15 s in `wan`.
+    /// Choose a lease longer than four round trips and two disk writes.
     #[doc(alias = "failover")]
     pub lease: Duration,
     /// The maximum clock drift that leases tolerate, in parts per million. At most 100,000 (10%).

@@ -54,6 +54,9 @@ pub struct ExtendedElectionConfig {
     /// The leader lengthens the term on slow links and after delayed renewals, and uses the whole lease
     /// with fewer than three voters. Lock TTLs do not depend on the term.
     ///
+    /// Just after an election or a roster change, a failover takes up to a whole lease. With a shorter term,
+    /// work without fencing overlaps sooner. The metric `lease_term_ms` shows the term in use.
+    ///
     /// Members may use different values. Voters of releases before 0.1.3 always grant a whole lease, so set
     /// the term after upgrading all voters.
     #[doc(alias = "failover")]
@@ -90,7 +93,7 @@ pub struct RegistersConfig {
     /// The maximum size of all keys and values, plus 24 bytes per register. The leader's value applies.
     ///
     /// Default 4 MiB in every preset, which is also the maximum, because larger snapshots slow down each
-    /// commit (measured). Lower it for voters with little memory.
+    /// commit (measured). Lower it for voters with little memory. Only writes that need more space fail.
     pub quota_bytes: u32,
     /// Whether this voter counts towards a majority as soon as it restarts with its register files.
     ///
