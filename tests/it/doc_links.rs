@@ -62,6 +62,23 @@ fn published_crate_includes_every_documentation_page() {
 }
 
 #[test]
+#[cfg(unix)]
+fn guides_of_moved_pages_lead_to_existing_guides() {
+    for entry in fs::read_dir(root().join("drivers/bruit/guides")).expect("the directory exists") {
+        let path = entry.expect("an entry").path();
+        assert!(path.exists(), "{} has lost its page; replace it with a link to the new one", path.display());
+        if path.is_symlink() {
+            continue;
+        }
+
+        let guide = path.to_str().expect("a UTF-8 path");
+        for (_, target) in links(&read(&path)) {
+            assert_eq!(check_link(guide, &target), Ok(()), "{guide}: {target}");
+        }
+    }
+}
+
+#[test]
 fn index_of_the_rules_lists_every_rule() {
     let index = prose("docs/internals/rules.md");
     let mut errors = Vec::new();
@@ -99,7 +116,7 @@ fn read(file: &Path) -> String {
 fn documents() -> Vec<String> {
     let mut found =
         ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"].map(String::from).to_vec();
-    for directory in ["docs", "docs/operating", "docs/internals", "docs/internals/rules"] {
+    for directory in ["docs", "docs/internals", "docs/internals/rules"] {
         let pages = fs::read_dir(root().join(directory)).expect("the directory exists");
         let names =
             pages.map(|page| page.expect("an entry").file_name().into_string().expect("a UTF-8 name"));

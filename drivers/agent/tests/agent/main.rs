@@ -25,6 +25,7 @@ mod multicast;
 mod protocol;
 mod queries;
 mod quorum;
+mod reference;
 mod registers;
 mod rotation;
 #[cfg(target_os = "linux")]

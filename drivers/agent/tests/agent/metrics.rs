@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::protocol::{Client, LOCK};
+use crate::reference::documented_names;
 use crate::support::{Agent, DOCS, KillOnDrop, bruit, wait_until};
 
 /// The Prometheus metrics, by their names without the common prefix.
@@ -56,7 +57,7 @@ fn metrics_reflect_leadership_and_held_locks() {
 }
 
 #[test]
-fn documented_alert_rules_use_existing_metrics() {
+fn alert_rules_and_the_reference_name_existing_metrics() {
     let dir = tempfile::tempdir().expect("a directory");
     let agent = Agent::start_with_args(dir.path(), "a", &[], &["--dev"]);
     let mut schedule = bruit();
@@ -72,4 +73,11 @@ fn documented_alert_rules_use_existing_metrics() {
     let names: Vec<_> = tokens.filter_map(|token| token.strip_prefix("bruit_")).collect();
     assert!(!names.is_empty());
     assert_eq!(names.iter().find(|name| !metrics.contains_key(**name)), None);
+
+    // A labelled metric can have no sample, but it always has a type.
+    let exported = agent.cli_ok(&["stats", "--format", "prometheus"]);
+    for name in documented_names("Metrics", 0) {
+        let has_type = |suffix: &str| exported.contains(&format!("# TYPE bruit_{name}{suffix} "));
+        assert!(has_type("") || has_type("_total"), "the agent has no metric {name}");
+    }
 }

@@ -109,21 +109,20 @@ impl Hosts {
         }
     }
 
-    /// Runs a command once on each host that its comment names. It must succeed.
+    /// Runs a command in the directory of the host that `ssh` names. It must succeed.
     fn shell(&self, line: &str) {
-        let hosts = line.split_once("# on ").map_or("a", |(_, hosts)| hosts);
+        let remote = line.strip_prefix("ssh orders-").and_then(|rest| rest.split_once(' '));
+        let (host, line) = remote.unwrap_or(("a", line));
         let binaries = Path::new(env!("CARGO_BIN_EXE_bruit")).parent().expect("a directory");
 
-        for host in hosts.split([' ', ',']).filter(|word| VOTERS.contains(word)) {
-            let script =
-                format!("PATH='{}':$PATH; {}", binaries.display(), line.replace("/var/lib/orders", host));
-            let mut shell = command("sh");
-            shell.args(["-c", &script]).current_dir(&self.dir).env("BRUIT_CONTROL", &self.admin().control);
-            let output = shell.output().expect("sh runs");
+        let script =
+            format!("PATH='{}':$PATH; {}", binaries.display(), line.replace("/var/lib/orders", host));
+        let mut shell = command("sh");
+        shell.args(["-c", &script]).current_dir(&self.dir).env("BRUIT_CONTROL", &self.admin().control);
+        let output = shell.output().expect("sh runs");
 
-            println!("$ {line}\n{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
-            assert!(output.status.success(), "{line}");
-        }
+        println!("$ {line}\n{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+        assert!(output.status.success(), "{line}");
     }
 
     fn check(&mut self) {
