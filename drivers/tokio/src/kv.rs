@@ -57,6 +57,9 @@ impl Kv {
     /// waits 12 s in `lan`, so that its cluster can contact it first. A member whose seeds do not respond
     /// waits until it makes contact. So does one whose voter list names another member, unless it is a listed
     /// voter without seeds.
+    ///
+    /// If its seeds resolve to no address, or only to its own, a member first waits 10 s for others to appear
+    /// in DNS.
     #[doc(alias = "initial sync")]
     pub async fn complete(&self, within: Duration) -> bool {
         wait(&self.shared, Topic::Kv, within, |driver| driver.node().kv().is_complete()).await

@@ -33,7 +33,7 @@ exemptions! {
         /// A member has led under a roster whose successor one of its voters had lost with its disk.
         OutdatedRoster: "can cause a second leader** during a partition, if the roster has changed",
         /// Voters trust their disks, but most of them have lost theirs (rule E25).
-        LostFounders: "No lost directory leaves a majority of the named voters without a stored roster",
+        LostFounders: "If most voters lose their directories, stop all members before you restart those voters",
         /// A voter has restarted without its promises since the earlier token was issued (rule E5).
         ForgottenPromises: "Voters that restart have [persisted their votes]",
         /// The member has resumed from a snapshot, so its copy shares the boot of its original.

@@ -60,10 +60,8 @@ fn every_check_is_documented() {
 
 #[test]
 fn every_safety_exemption_quotes_the_guarantees() {
-    // The conditions about earlier releases are under "Upgrading" in the second page.
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-    let read = |name: &str| fs::read_to_string(docs.join(name)).expect("the guarantees can be read");
-    let page = ["guarantees.md", "operations.md"].map(read).concat();
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guarantees.md");
+    let page = fs::read_to_string(page).expect("the guarantees can be read");
     let page = page.split_whitespace().collect::<Vec<_>>().join(" ");
     for (name, quotation) in EXEMPTIONS {
         assert!(quotation.is_none_or(|text| page.contains(text)), "{name} quotes {quotation:?}");

@@ -194,7 +194,7 @@ def leader(cluster: Cluster) -> int:
 
 
 class Service(Bruit):
-    """Three members of the README's service."""
+    """Three members of the tutorial's service."""
 
     def __init__(self, directory: str, attempt: float, is_persistent: bool, binary: str) -> None:
         super().__init__(directory, attempt, is_persistent, binary)

@@ -200,7 +200,10 @@ fn socket_errors_are_counted_and_only_lasting_ones_are_returned() {
     let failure = || std::io::Error::other("the network was reset");
     host.report_send(Err::<(), _>(failure()));
     assert!(
-        host.metrics().to_string().lines().any(|line| line.contains("send_errors") && line.ends_with(" 1"))
+        host.metrics()
+            .to_prometheus()
+            .lines()
+            .any(|line| line.contains("send_errors") && line.ends_with(" 1"))
     );
 
     assert!(host.receive(BRUIT_PORT, |_| Err(failure())).is_ok());
@@ -209,6 +212,7 @@ fn socket_errors_are_counted_and_only_lasting_ones_are_returned() {
     assert!(host.receive(BRUIT_PORT, |_| Err(failure())).is_err());
 }
 
+/// Rule G10.
 #[test]
 fn flood_of_datagrams_leaves_room_for_the_node() {
     let second = try_start(builder("b").seeds([virtual_addr(1)]), virtual_addr(2)).expect("the host starts");

@@ -33,6 +33,11 @@ pub(crate) struct AgentArgs {
     pub(crate) dev: bool,
     /// The address to bind, as host:port. Port 0 selects a free port. The default is port 7946 on all IPv4
     /// and IPv6 addresses. Docker Swarm also uses that port, so choose a different one on Swarm hosts.
+    ///
+    /// The address decides which families the agent reaches. The default reaches both, but uses only the IPv4
+    /// addresses of a DNS name that has both, if the host has an IPv4 route. It uses only IPv4 if the host
+    /// has no IPv6, or the --multicast group is IPv4. `[::]:7946` uses all addresses of a name.
+    /// `0.0.0.0:7946` and `:7946` use IPv4, and a specific address uses its own family.
     #[arg(long, value_name = "ADDR", default_value = "", hide_default_value = true, value_parser = trimmed)]
     pub(crate) bind: String,
     /// The member name, which must be unique in the cluster. The default is the host name and the port.

@@ -75,6 +75,9 @@ pub(crate) enum ClientCommand {
     ///
     /// A voter remains a voter after it leaves, and still counts towards the quorum size. The cluster
     /// therefore keeps its voters when all members restart. Use --permanent if the member will not return.
+    ///
+    /// The agent exits with 1 if it could neither hand over its KV values nor save them in its state
+    /// directory.
     Leave {
         /// Also remove this member from the voters. The exit code is 1 if it is still a voter afterwards.
         #[arg(long = "permanent", alias = "for-good")]
@@ -204,7 +207,8 @@ pub(crate) enum ClientCommand {
     /// unused. Any member can run the check. It reserves nothing, so stop only one voter at a time.
     ///
     /// Each remaining voter rehearses the stop: it writes to its disk, and must reach a majority without the
-    /// help of the voter that will stop.
+    /// help of the voter that will stop. That path may lead through a member without a vote, so stop no other
+    /// member meanwhile.
     ///
     /// Differing leases are only a warning, so that a rolling restart can change them. However, the check
     /// refuses the stop of a voter that has the longer lease and no state directory to remember it.
@@ -223,8 +227,8 @@ pub(crate) enum ClientCommand {
     /// copy. Acknowledged writes may be lost. Afterwards, add new voters with `bruit roster add`.
     ///
     /// The first survivor calls the other voters for ten seconds, and the command refuses if one is alive. It
-    /// cannot see a voter behind a network partition, so make sure that the others have stopped, or a lock
-    /// can have two holders. It is safe to repeat the command.
+    /// cannot see a voter behind a network partition or with other keys, so make sure that the others have
+    /// stopped, or a lock can have two holders. It is safe to repeat the command.
     ///
     /// If a reduction of the lease is unfinished, first stop all voters for five of the former leases.
     ///
@@ -283,6 +287,10 @@ pub(crate) enum ClientCommand {
     /// unless it is setuid or has a file capability. With hidepid on /proc, hidden descendants of a hidden
     /// process get SIGKILL without SIGTERM.
     ///
+    /// SIGKILL comes one second before the lock's time to stop ends, or halfway through that time if that is
+    /// later. The forwarded signals are SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1 and SIGUSR2. If writing to
+    /// standard error would block, `bruit lock` drops its own messages.
+    ///
     /// On macOS, and on Linux if /proc does not show the job's processes, the supervisor stops the job's
     /// process group instead. Processes that leave that group are not stopped, and do not keep the lock held.
     /// On Linux without /proc, `argv[0]` must name the bruit executable.
@@ -301,12 +309,13 @@ pub(crate) enum ClientCommand {
     /// Run a command on time, on one member, like cron.
     ///
     /// Keep the same command line running on every host that may run the job. It continues across restarts of
-    /// the agent, until it receives a signal. The first SIGTERM lets a running job finish. A second one, or Ctrl-C,
-    /// stops the job, and another host repeats the run. The agents need --voters.
+    /// the agent, until it receives a signal. The first SIGTERM lets a running job finish. A second one, or
+    /// Ctrl-C, stops the job, and another host repeats the run. The agents need --voters.
     ///
     /// Each run is supervised as under `bruit lock`. The command also receives BRUIT_DUE (the due time in
     /// seconds since 1970), BRUIT_SINCE (the due time of the last success, or empty) and BRUIT_ATTEMPT. It must
-    /// exit with 0 only if its work is complete. If bruit has signalled it, it is interrupted whatever its exit code.
+    /// exit with 0 only if its work is complete. If bruit has signalled it, it is interrupted whatever its
+    /// exit code.
     ///
     /// A failed or interrupted run is retried, so a run that completes just before a crash can repeat. After an
     /// outage, only the latest missed run starts.
@@ -317,8 +326,9 @@ pub(crate) enum ClientCommand {
     Schedules,
     /// Repeat the latest run of a schedule now.
     ///
-    /// The member that holds the schedule starts the job, so runs cannot overlap. The job gets the latest due time
-    /// again, and all its attempts. This command exits once the job has started; `bruit schedules` shows the result.
+    /// The member that holds the schedule starts the job, so runs cannot overlap. The job gets the latest due
+    /// time again, and all its attempts. This command exits once the job has started; `bruit schedules` shows
+    /// the result.
     RunNow {
         /// The name of the schedule.
         name: String,

@@ -39,6 +39,9 @@ pub(crate) enum KvCommand {
     /// Write a key and print its new version.
     ///
     /// The value replicates asynchronously and outlives this member.
+    ///
+    /// A conditional write waits up to 20s for the initial sync. The empty key is valid in the store, but
+    /// this command rejects it, because it usually comes from an unset shell variable.
     Put(PutArgs),
     /// Print the value of a key.
     ///
@@ -75,6 +78,8 @@ pub(crate) enum KvCommand {
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
         /// Print the current values first, then every later change without a gap.
+        ///
+        /// The first line gives the number of values: {"initial":{"values":3}} with --json.
         #[arg(long)]
         initial: bool,
     },
@@ -88,6 +93,10 @@ pub(crate) enum KvCommand {
     ///
     /// Each line is a JSON object such as {"key":"flags/dark","value":"on"}. The optional field `life_ms` is
     /// a TTL in milliseconds. Unknown fields are ignored with a warning.
+    ///
+    /// A value is a string, {"text":".."} or {"hex":".."}. TTLs restart at the import, which assigns new
+    /// versions and uses the last line of each key. The limits are 1 MiB per line, 1 GiB of repeated keys,
+    /// and 256 MiB for a UTF-16 file.
     Import {
         /// The file, or - for standard input.
         file: PathBuf,

@@ -13,9 +13,14 @@ pub(crate) struct LockArgs {
     /// The name of the lock, at most 255 bytes.
     pub(crate) name: String,
     /// Wait at most this long, for example 30s. The default is to wait without a limit.
+    ///
+    /// If the agent or this process is suspended, `bruit lock` gives up one second after the deadline, and
+    /// never starts the command after that.
     #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "attempt")]
     pub(crate) wait: Option<Duration>,
     /// Do not wait. Exit with 124 if the lock is held, and with 125 if its state is unknown.
+    ///
+    /// If the agent does not respond, `bruit lock` gives up after 5s.
     #[arg(long = "try")]
     pub(crate) attempt: bool,
     /// Keep the lock for at least this long after acquiring it, even if the command exits earlier. For

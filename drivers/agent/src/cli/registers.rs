@@ -22,7 +22,8 @@ pub(crate) struct FenceArgs {
 pub(crate) enum RegisterCommand {
     /// Print the latest value of a register.
     ///
-    /// The exit code is 1 if the register has no value. --json adds the version.
+    /// The exit code is 1 if the register has no value. --json adds `.register.version`, which is the
+    /// argument of --if-version.
     Get {
         /// The key.
         key: String,

@@ -111,6 +111,10 @@ macro_rules! handle_methods {
         /// is also a valid seed, for members that [listen on it](crate::Builder::multicast). The first member
         /// of a cluster can call [`start`](Self::start) instead.
         ///
+        /// After a failed lookup, or while no member responds, the node resolves names again, with a backoff
+        /// of up to a minute, or 4 s without a quorum. If sending fails, it chooses again among a name's
+        /// addresses. Of more than 64 addresses, it tries 64 at a time, and rotates every five seconds.
+        ///
         /// The node delays its start until all DNS names are resolved and the peers file is read, for at most
         /// `membership.join_wait`. It needs those addresses to check whether its member name is already in
         /// use. During the delay, the node accepts only commands that set seeds, addresses or metadata, or
@@ -131,6 +135,8 @@ macro_rules! handle_methods {
         ///
         /// This member distributes the new key, and the other members write it to their key files. Returns
         /// the id of the new key and the ids of the replaced keys.
+        ///
+        /// This method blocks for its disk writes, even on Tokio.
         ///
         /// # Errors
         ///

@@ -183,6 +183,8 @@ impl Request {
     }
 
     /// Reports a failure, which the requester gets as [`RequestError::Failed`].
+    ///
+    /// Only the first 1,024 bytes of the reason are sent.
     pub fn fail(mut self, reason: impl fmt::Display) {
         self.reply(RequestReply::Failed(reason.to_string()));
     }

@@ -80,7 +80,7 @@ fn process_that_is_its_own_seed_ignores_its_own_response() {
 
 #[test]
 fn waiting_process_without_address_ignores_its_own_response() {
-    // Rule A2a, with the address from the README's first example: the node's own echo arrives first.
+    // Rule A2a, with the address from the chat example: the node's own echo arrives first.
     let mut lan = Lan::new(3);
     lan.run(3_000);
     add_duplicate(&mut lan, 2, "0.0.0.0:7".parse().expect("an address"));

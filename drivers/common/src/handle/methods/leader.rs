@@ -133,6 +133,8 @@ macro_rules! leader_methods {
         /// Prefer one TTL for each name: a new leader waits for the longest TTL among a missing holder and
         /// its waiters. A holder renews six times per TTL, so a shorter TTL causes more traffic.
         ///
+        /// If the voters have a shorter lease than this member, their maximum TTL and time to stop apply.
+        ///
         /// # Errors
         ///
         /// Fails like [`lock`](Self::lock). Also fails unless `ttl` is between four times

@@ -108,6 +108,9 @@ macro_rules! shard_methods {
         /// or response has at most 4 KiB. All requests to one owner share a path, so a burst of large
         /// payloads can delay the others or make them fail as `Overloaded`.
         ///
+        /// An owner's `next_request` waits while the expected responses to the requests that it has taken
+        /// fill one more such budget.
+        ///
         /// # Errors
         ///
         /// After [`Unknown`](crate::RequestError::Unknown), **the request may have been handled**, so repeat
