@@ -156,7 +156,7 @@ const PINNED_SEEDS: [(Generator, &[u64]); 10] = [
     (Generator::Only(Plans::Store), &[54]),
     (Generator::Only(Plans::Locks), &[64]),
     (Generator::Mixed, &[67, 81, 113, 182, 197, 309, 330]),
-    (Generator::Procedures, &[2]),
+    (Generator::Procedures, &[0, 2]),
     (Generator::Age, &[1]),
 ];
 
