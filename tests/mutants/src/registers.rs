@@ -22,8 +22,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CR5"],
         patches: &[(
             "core/src/coordination/registers/replica.rs",
-            "if !self.lineage().is_blank() &&",
-            "if false &&",
+            "if !self.lineage().is_blank()",
+            "if false",
         )],
         by: By::SmallSweep,
     },
@@ -42,8 +42,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CR2"],
         patches: &[(
             "core/src/coordination/registers/client.rs",
-            "env.complete(pending.seq, Err(error));",
-            "if pending.request.has_effect() { env.complete(pending.seq, Err(error)); }",
+            "pending.report(Err(error), env);",
+            "if pending.request.has_effect() { pending.report(Err(error), env); }",
         )],
         by: By::SmallSweep,
     },

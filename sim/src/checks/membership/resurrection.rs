@@ -39,6 +39,8 @@ impl Check<CheckContext<'_>> for NoResurrection {
         match change {
             // The application has vetoed the member, and may admit it later.
             MemberChange::Left if matches!(member.state, MemberState::Alive | MemberState::Suspect) => {}
+            // Hiding a member for its bad link is no verdict, and check CM2 covers it.
+            MemberChange::Down if cx.nodes.has_bad_link(observer, member.id) => {}
             MemberChange::Down | MemberChange::Left => {
                 self.declared_at.entry((member.id, member.incarnation)).or_insert(cx.at);
                 let dead_incarnation = self.dead_incarnation.entry(key).or_insert(member.incarnation);

@@ -26,6 +26,14 @@ impl MajorityOnly {
         let bound =
             if is_end_of_run { cx.bounds.agreement } else { cx.bounds.completeness + cx.bounds.freeze };
         for members in cx.settled_sides(bound) {
+            // A gray partition ends a side, although the voters beyond it still respond.
+            let is_linked = |a: Index, b: Index| cx.nodes.passes(a, b) && cx.nodes.passes(b, a);
+            let mut outsiders =
+                cx.world.indices().filter(|other| cx.runs(*other) && !members.contains(other));
+            if !is_end_of_run && outsiders.any(|other| members.iter().any(|node| is_linked(*node, other))) {
+                continue;
+            }
+
             for node in &members {
                 Self::check_member(*node, &members, cx, is_end_of_run)?;
             }

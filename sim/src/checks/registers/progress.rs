@@ -1,8 +1,8 @@
 //! CR3: in a steady cluster with a leader and a quorum of the replicas, no register request times out.
 
 use bruit_core::election::Leadership;
-use bruit_core::registers::{RegisterError, RegisterState};
-use bruit_core::{Command, Node, NodeId, Notice, Time};
+use bruit_core::registers::{RegisterError, RegisterState, RequestId};
+use bruit_core::{Answer, Command, Node, NodeId, Notice, Time};
 
 use super::operation::{RegisterResult, is_committed};
 use super::results::request_timeout;
@@ -27,6 +27,10 @@ pub(crate) struct RegisterProgress {
     needs_operator: bool,
     last_commit: Time,
     next_sample: Time,
+    /// Whether the current command has a timeout of its own, and the open requests that have one. Such a
+    /// timeout can be shorter than a round trip.
+    is_submitting_impatient: bool,
+    impatient: Vec<(Index, RequestId)>,
 }
 
 /// Returns whether only an operator can end this state. CR6 checks that a fault has caused it.
@@ -130,8 +134,23 @@ impl Check<CheckContext<'_>> for RegisterProgress {
                 }
                 self.needs_operator = needs_operator(state);
             }
-            Happening::Notice { node, notice: Notice::Register { result, .. } } => {
-                return self.on_result(node, result, cx);
+            Happening::Command { command: Command::RegisterWithin { .. }, .. } => {
+                self.is_submitting_impatient = true
+            }
+            Happening::Answered { node, answer } => {
+                if core::mem::take(&mut self.is_submitting_impatient)
+                    && let Ok(Answer::Requested(id)) = *answer
+                {
+                    self.impatient.push((node, id));
+                }
+            }
+            Happening::Crashed { node } => self.impatient.retain(|(requester, _)| *requester != node),
+            Happening::Notice { node, notice: Notice::Register { id, result } } => {
+                let is_impatient =
+                    self.impatient.extract_if(.., |request| *request == (node, *id)).count() > 0;
+                if !is_impatient || result.is_ok() {
+                    return self.on_result(node, result, cx);
+                }
             }
             _ => {}
         }
