@@ -30,7 +30,7 @@ impl Election {
     /// Notes the voters' leases. Returns when the last lock of a longer lease has expired, provided that the
     /// present processes elect this node.
     ///
-    /// Those electors are a majority with this node's lease, so no longer lease was granted after the latest
+    /// Those electors are a majority with this node's lease, so any longer lease predates the latest
     /// change of a process or of the voters.
     pub(crate) fn observe_leases(&mut self, local: &LocalRoster, peers: Peers<'_>, cx: &Ctx<'_>) -> Time {
         let voters = || local.roster.iter().flat_map(Roster::voters).map(|(id, _)| id);
