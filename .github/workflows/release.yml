@@ -134,9 +134,8 @@ jobs:
   crates:
     needs: [image, archives]
     runs-on: ubuntu-latest
-    # crates.io accepts a burst of five new crates, and then one every ten minutes. Eight new crates therefore wait for
-    # 30 minutes, or for 80 if the burst is used up. The script waits for at most 90 minutes; the rest is for the builds.
-    timeout-minutes: 150
+    # crates.io accepts a burst of five new crates, and then one every ten minutes. The job fails at that limit.
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7
       - uses: dtolnay/rust-toolchain@stable
