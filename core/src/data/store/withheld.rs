@@ -2,7 +2,7 @@
 //!
 //! While the local roster is unverified, these entries have the version 0. Readers see them, but
 //! they are no part of the map's segments or checksum, so new writes replicate as usual. Members of the same
-//! origin request the entries from the owner, and never pass them on.
+//! origin request the entries from the owner, or from each other if they cannot reach the owner.
 //!
 //! ```text
 //! disk ─► withheld ─┬─ the roster is verified ─────► reissued with new versions
@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::entries::Entry;
+use super::entries::{Entry, WITHHELD};
 use super::map::Map;
 use super::replica::{ApplyResult, Replica};
 use super::{REPLICA_QUOTAS_MAX, Store, Timer};
@@ -38,6 +38,8 @@ pub(super) struct Withheld {
     local: Option<Map>,
     /// The partly received entries of other owners.
     incoming: BTreeMap<NodeId, Replica>,
+    /// The completely received entries. They keep the owner's numbers, so that a transfer can mix sources.
+    copies: BTreeMap<NodeId, Replica>,
 }
 
 impl Store {
@@ -51,7 +53,12 @@ impl Store {
 
         self.local.written = 0;
         self.local.unsent = false;
-        self.withheld = Some(Withheld { roster_ref: RosterRef::NONE, local, incoming: BTreeMap::new() });
+        self.withheld = Some(Withheld {
+            roster_ref: RosterRef::NONE,
+            local,
+            incoming: BTreeMap::new(),
+            copies: BTreeMap::new(),
+        });
     }
 
     /// Handles new writes of these keys, which replace their withheld entries.
@@ -132,7 +139,9 @@ impl Store {
 
     pub(super) fn on_withheld_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if let Some(withheld) = &mut self.withheld {
-            withheld.incoming.retain(|owner, _| peers.receiver(*owner).is_some());
+            for replicas in [&mut withheld.incoming, &mut withheld.copies] {
+                replicas.retain(|owner, _| peers.receiver(*owner).is_some());
+            }
         }
         self.request_missing_withheld(REQUESTS_PER_INTERVAL, peers, cx);
         self.arm_withheld(cx);
@@ -150,31 +159,41 @@ impl Store {
         let mut owners = Vec::new();
         peers.choose(count, &mut self.rng, &mut owners, is_missing);
         for owner in owners {
-            withheld.request(owner, peers, cx);
+            self.request_withheld(owner, peers, cx);
         }
     }
 
-    /// Responds to a request for the withheld entries after the number `from`, with about `limit` bytes.
+    /// Responds to a request for an owner's withheld entries, with about `limit` bytes.
     pub(super) fn serve_withheld(
         &mut self,
         to: NodeId,
-        from: u64,
+        Position { owner, epoch, floor: received, .. }: Position,
         limit: usize,
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        let Some(Withheld { roster_ref, local, .. }) = &self.withheld else { return };
+        let Some(Withheld { roster_ref, local, copies, .. }) = &mut self.withheld else { return };
         if !roster_ref.shares_withheld_with(peers.roster_ref(to)) {
             return;
         }
 
-        let segment = match local {
-            Some(map) if map.version > from => map.encode_segment(from, limit, cx.now),
+        let entries = match (copies.get_mut(&owner), self.maps.get(&owner)) {
+            _ if (owner, epoch) == (self.me, self.local.epoch) => local.as_ref(),
+            (Some(copy), Some(shown))
+                if shown.map.withheld_epoch == Some(epoch) && copy.map.version > received =>
+            {
+                remove_overwritten(&mut copy.map, &shown.map);
+                Some(&copy.map)
+            }
+            _ => return,
+        };
+        let segment = match entries {
+            Some(map) if map.version > received => map.encode_segment(received, limit, cx.now),
             // An empty response stops the requests.
             _ => Map::new(0, self.secret).encode_all(cx.now),
         };
         let bytes = [&Segment::WITHHELD_PREFIX[..], &segment].concat();
-        let id = StoreWrite::for_content(self.me, self.local.epoch, self.rng.next_u64(), &bytes);
+        let id = StoreWrite::for_content(owner, epoch, self.rng.next_u64(), &bytes);
         self.outgoing.push_back(StorePayload { id, to: Some(to), bytes });
         cx.stats.maps_served += 1;
     }
@@ -182,6 +201,7 @@ impl Store {
     /// Handles a part of an owner's withheld entries. They become visible atomically (rule D4).
     pub(super) fn on_withheld_segment(
         &mut self,
+        from: NodeId,
         id: StoreWrite,
         segment: &Segment<'_>,
         peers: Peers<'_>,
@@ -189,8 +209,9 @@ impl Store {
     ) {
         let StoreWrite { owner, epoch, .. } = id;
         let is_known = self.maps.get(&owner).is_some_and(|replica| replica.map.withheld_epoch == Some(epoch));
+        let is_usable = from == owner || accepts_copies(self.maps.get(&owner), epoch);
         let Some(withheld) = &mut self.withheld else { return };
-        if is_known || !peers.accepts_withheld(id, withheld.roster_ref) {
+        if is_known || !is_usable || !peers.accepts_withheld(id, withheld.roster_ref) {
             return;
         }
 
@@ -203,31 +224,60 @@ impl Store {
 
         match incoming.apply(epoch, segment, cx.now, cx.now) {
             ApplyResult::Known | ApplyResult::Gap => {}
-            ApplyResult::Part => withheld.request(owner, peers, cx),
+            ApplyResult::Part => self.request_withheld(owner, peers, cx),
             ApplyResult::Complete(_) => {
                 let replica = self.maps.entry(owner).or_insert_with(empty);
                 let before = replica.map.epoch;
                 let changed = replica.add_withheld(&incoming.map);
                 replica.record_writer(peers.process(owner));
                 self.has_new_epoch |= replica.map.epoch != before;
-                withheld.incoming.remove(&owner);
+                withheld.copies.extend(withheld.incoming.remove_entry(&owner));
 
                 self.on_changed(owner, &changed, cx);
                 self.request_missing_withheld(1, peers, cx);
             }
         }
     }
-}
 
-impl Withheld {
+    /// Restarts the transfer of an owner's entries, because a purged tombstone may have masked a received one.
+    pub(super) fn on_tombstones_purged(&mut self, owner: NodeId) {
+        if let Some(withheld) = &mut self.withheld {
+            withheld.incoming.remove(&owner);
+        }
+    }
+
     /// Requests the next part of an owner's withheld entries.
-    fn request(&self, owner: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    fn request_withheld(&mut self, owner: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let Some(Withheld { roster_ref, incoming, .. }) = &self.withheld else { return };
         let Some((addr, epoch)) = peers.receiver(owner).zip(peers.store_epoch_of(owner)) else { return };
-        let (_, received) = self.incoming.get(&owner).map_or((0, 0), |incoming| incoming.position(epoch));
+        let (_, received) = incoming.get(&owner).map_or((0, 0), |incoming| incoming.position(epoch));
 
         let mut bytes = Vec::new();
         Position { owner, epoch, floor: received, from: Position::WITHHELD }.put(&mut bytes);
         cx.send(addr, owner, &Pull::of(&bytes).into());
         cx.stats.maps_pulled += 1;
+
+        let may_have_copy = |id| id != owner && peers.roster_ref(id).shares_withheld_with(*roster_ref);
+        if peers.intermediary_for(owner).is_some()
+            && accepts_copies(self.maps.get(&owner), epoch)
+            && let Some(other) = peers.random_peer(&mut self.rng, may_have_copy)
+        {
+            cx.send(other.addr, other.id, &Pull::of(&bytes).into());
+        }
+    }
+}
+
+/// Returns whether a replica may take withheld entries from another member than their owner. That member may
+/// have missed a deletion, which only its tombstone can mask.
+fn accepts_copies(replica: Option<&Replica>, epoch: u64) -> bool {
+    replica.is_none_or(|replica| replica.map.epoch != epoch || replica.map.floor == 0)
+}
+
+/// Removes the entries that their owner has since written or deleted.
+fn remove_overwritten(copy: &mut Map, shown: &Map) {
+    let is_overwritten = |key: &&Key| shown.get(key.as_str()).is_none_or(|entry| entry.version != WITHHELD);
+    let keys: Vec<Key> = copy.by_version().map(|(key, _)| key).filter(is_overwritten).cloned().collect();
+    for key in keys {
+        copy.remove(&key);
     }
 }

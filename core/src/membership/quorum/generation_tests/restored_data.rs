@@ -283,3 +283,37 @@ fn a_new_generation_is_stored_only_after_the_restored_data_is_gone() {
         assert!(has_generation(&lan), "{slot:?}");
     }
 }
+
+/// Restarts the members 5 and 6 of seven voters. Also returns the disk of member 7, which cannot reach member 5.
+/// The map of member 5 has 40 values, which need several responses.
+fn minority_with_a_broken_link() -> (Lan, Slots) {
+    let mut before = cluster(7, &voters([1, 2, 3, 4, 5, 6, 7]), 3);
+    before.run(20_000);
+    for number in 0..40 {
+        before.command(5, Command::Write(std::vec![Write::put(format!("k{number}"), [0; 2_000])]));
+    }
+    before.run(5_000);
+
+    let mut lan = Lan::with(0, &config());
+    lan.set_broken_links([(5, 7), (7, 5)]);
+    for id in [6, 5] {
+        lan.start_beside(id, 6, before.disk(id));
+    }
+    lan.run(10_000);
+    (lan, before.disk(7))
+}
+
+#[test]
+fn a_withheld_map_passes_a_broken_link_without_its_deleted_keys() {
+    let (mut lan, disk) = minority_with_a_broken_link();
+    lan.command(5, Command::Write(std::vec![Write::delete("k0")]));
+    lan.start_beside(7, 6, disk);
+    for _ in 0..3_000 {
+        lan.run(10);
+        assert!(lan.nodes[&7].store().get(NodeId(5), "k0").is_none());
+    }
+
+    let node = &lan.nodes[&7];
+    assert!(node.quorum().sleeps());
+    assert_eq!(node.store().map(NodeId(5), "").count(), 39);
+}
