@@ -47,8 +47,8 @@ pub trait App: fmt::Debug + 'static {
     ///
     /// The call precedes the join, so it may set keys or declare a new cluster. Up to 64 locks, broadcasts,
     /// register requests and changes of tags or metadata are accepted too, and take effect after the join.
-    /// The id of such a broadcast is provisional, because the join can raise the member's epoch. Queries and
-    /// pings must wait.
+    /// Their timeouts start only then. The id of such a broadcast is provisional, because the join can raise
+    /// the member's epoch. Queries and pings must wait.
     fn start(&mut self, cx: &mut Context<'_>) {
         let _ = cx;
     }

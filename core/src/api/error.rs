@@ -435,6 +435,8 @@ pub enum Rejected {
     CannotVote(NodeId),
     /// A recovery from a lost majority would take the vote from this voter, which is alive.
     VoterAlive(NodeId),
+    /// An application's datagram was dropped, because this node's probes are late or unanswered.
+    LinkCongested,
 }
 
 /// The part of a command that caused a [`Rejected`] error.
@@ -585,6 +587,7 @@ impl Rejected {
             Self::NotJoined => {
                 write!(f, "this member has not joined yet: no member has responded, or its name is in use")
             }
+            Self::LinkCongested => write!(f, "link congested: probes are late, so the datagram was dropped"),
             Self::Busy { pending, max } => {
                 write!(
                     f,
@@ -720,7 +723,7 @@ debug_with_message! {
     Oneself Unreachable RosterSleeps OtherRoster LastVoter GaveUpVote QueryTime NoQuery NoLeases
     LockTtl NotNew ShardsOpen NoShards ReservedName
     UnissuedToken RecoveryNeedsLeader RecoveryNotNeeded NothingToRecover RecoveryAmbiguous AwaitingVoters
-    ShardsClosed CannotForward MissingLayer CannotVote VoterAlive
+    ShardsClosed CannotForward MissingLayer CannotVote VoterAlive LinkCongested
 }
 
 impl core::error::Error for Rejected {}

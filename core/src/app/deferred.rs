@@ -11,6 +11,7 @@ use crate::api::config::ElectionMode;
 use crate::api::error::Rejected;
 use crate::base::id::MessageId;
 use crate::base::limits::REGISTER_REQUESTS_MAX;
+use crate::coordination::locks::Locks;
 use crate::coordination::registers::RequestId;
 use crate::node::Node;
 
@@ -91,8 +92,15 @@ impl Deferred {
                 Answer::Requested(RequestId(next(|answer| matches!(answer, Answer::Requested(_)))))
             }
             Command::SetTags(_) | Command::SetMeta(_) | Command::SetAddr(_) => Answer::Done,
-            command if requested_lock(command).is_some() => Answer::Done,
-            _ => return Err(rejected),
+            command => {
+                let name = requested_lock(command).ok_or(rejected)?;
+                Locks::validate_name(name)?;
+                node.reject_reserved_lock(name)?;
+                if let Command::LockFor { ttl, .. } = command {
+                    Locks::validate_ttl(*ttl, node.config())?;
+                }
+                Answer::Done
+            }
         };
 
         self.commands.push((command, answer));

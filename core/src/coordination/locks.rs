@@ -246,9 +246,7 @@ impl Locks {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) -> Result<Answer, Rejected> {
-        if name.is_empty() || name.len() > KEY_BYTES_MAX {
-            return Err(Rejected::Oversized { what: Field::Name, len: name.len(), max: KEY_BYTES_MAX });
-        }
+        Self::validate_name(name)?;
         Self::validate_ttl(ttl, cx.config)?;
 
         let max = self.table.limits.names;
@@ -262,6 +260,13 @@ impl Locks {
         self.enqueue(name, ttl, cx.now).is_standby = is_standby;
         self.send_paced(&[name], peers, cx);
         Ok(Answer::Done)
+    }
+
+    pub(crate) const fn validate_name(name: &str) -> Result<(), Rejected> {
+        if name.is_empty() || name.len() > KEY_BYTES_MAX {
+            return Err(Rejected::Oversized { what: Field::Name, len: name.len(), max: KEY_BYTES_MAX });
+        }
+        Ok(())
     }
 
     pub(crate) fn validate_ttl(ttl: Duration, config: &Config) -> Result<(), Rejected> {

@@ -48,7 +48,7 @@ impl Membership {
         // way.
         let halvings = (u32::from(self.health() - 1) + self.backoff().ilog2()).min(HALVINGS_MAX);
         if halvings > 0 && self.members.rng.below(1 << halvings) > 0 {
-            return Err(Rejected::Busy { pending: bytes.len(), max: 0 });
+            return Err(Rejected::LinkCongested);
         }
 
         send(addr, to, &[AppDatagram { port, bytes }.into()], cx);
