@@ -1,5 +1,6 @@
 //! Protocol-independent types and utilities, which all other modules may use.
 
+pub(crate) mod backoff;
 pub(crate) mod changes;
 pub(crate) mod collections;
 pub(crate) mod deadlines;

@@ -19,6 +19,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::backoff::Backoff;
 use crate::base::round_trip::RoundTrip;
 use crate::base::time::Time;
 use mtu::{BlackHoleDetector, DatagramSize};
@@ -223,8 +224,8 @@ impl Path {
 
         let index = (self.marked_end - 1).checked_sub(self.first_record);
         let marker = index.and_then(|index| self.records.get(usize::try_from(index).ok()?));
-        let interval = self.timeout() * (1 << (self.polls / 2).min(8));
-        marker.map_or(Time::ZERO, |record| record.sent).max(self.progress_at) + interval.min(POLL_MAX)
+        let interval = Backoff::new(self.timeout(), POLL_MAX).nth((self.polls / 2).min(8));
+        marker.map_or(Time::ZERO, |record| record.sent).max(self.progress_at) + interval
     }
 
     /// Returns by how much time a datagram may be overtaken without counting as lost (RFC 8985).

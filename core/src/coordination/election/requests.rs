@@ -11,6 +11,7 @@ use super::proposer::{Progress, Stage};
 use super::summary::{Inherited, SummaryPublisher};
 use super::voting::{IncomingRequest, with_trailer};
 use super::{Election, Timer};
+use crate::base::backoff::Backoff;
 use crate::base::id::NodeId;
 use crate::base::time::{Time, nanos};
 use crate::membership::swim::{Attempt, Peers};
@@ -352,7 +353,7 @@ impl Election {
             Step::PreVote => settings.patience * (2 + self.higher_candidates),
             Step::Prepare | Step::Propose | Step::Release => term / 16,
         };
-        let mut delay = (first * (1 << self.retries.min(16))).min(limit.max(first));
+        let mut delay = Backoff::new(first, limit.max(first)).nth(self.retries.min(16));
 
         // A minority cannot win. When a voter returns, the change of the view repeats the pre-vote.
         if vote_request.step == Step::PreVote && !self.has_live_majority(peers) {

@@ -41,7 +41,7 @@ struct Attempts {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Backoff {
+pub(super) struct WorkBackoff {
     /// One entry for each shard that this process has ever gained.
     attempts: BTreeMap<u16, Attempts>,
     /// The number of consecutive failures, including those of the processes that this one replaces.
@@ -51,7 +51,7 @@ pub(super) struct Backoff {
     until: Time,
 }
 
-impl Backoff {
+impl WorkBackoff {
     pub(super) fn is_active(&self, now: Time) -> bool {
         now < self.until
     }
@@ -123,7 +123,7 @@ mod tests {
     const LEASE: Duration = Duration::from_secs(5);
 
     /// Drops shard 0 until the member gives it up. Returns the length of the resulting backoff in seconds.
-    fn fail(backoff: &mut Backoff, now: Time) -> u64 {
+    fn fail(backoff: &mut WorkBackoff, now: Time) -> u64 {
         backoff.on_gain(0, now);
         while backoff.on_drop(0, LEASE, now) != DropAction::GiveUp {}
         backoff.until.since(now).as_secs()
@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn consecutive_failures_double_the_backoff_up_to_its_limit() {
-        let mut backoff = Backoff::default();
+        let mut backoff = WorkBackoff::default();
         for seconds in [10, 20, 40, 80, 160, 320, 320] {
             let now = backoff.until;
             assert_eq!(fail(&mut backoff, now), seconds);
@@ -144,7 +144,7 @@ mod tests {
     #[test]
     fn drop_count_of_a_shard_is_reset_after_a_long_time() {
         for (idle, work) in [(1, DROP_COUNT_RESET_LEASES), (FAILURE_RETENTION_LEASES + 1, 0)] {
-            let mut backoff = Backoff::default();
+            let mut backoff = WorkBackoff::default();
             fail(&mut backoff, Time::ZERO);
 
             backoff.on_gain(0, Time::ZERO + LEASE * idle);

@@ -43,6 +43,7 @@ use super::queue::member_hash;
 use super::store_payload::DeliveryProgress;
 use super::{BroadcastCtx, Timer};
 use crate::api::config::{FirstPhase, PersistSeen};
+use crate::base::backoff::Backoff;
 use crate::base::collections::Slab;
 use crate::base::id::NodeId;
 use crate::base::limits::ERRANDS_MAX;
@@ -445,7 +446,7 @@ impl Relay {
             child.sends = 0;
             child.progress_reports = progress_reports + 1;
         });
-        let pause = (bcx.timeout(to) * 2 * (1 << progress_reports.min(8))).min(POLL_INTERVAL_MAX);
+        let pause = Backoff::new(bcx.timeout(to) * 2, POLL_INTERVAL_MAX).nth(progress_reports.min(8));
         self.set_due(tag, bcx.cx.now + pause, bcx);
     }
 

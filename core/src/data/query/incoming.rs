@@ -5,6 +5,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::api::reply::Reply;
+use crate::base::backoff::Backoff;
 use crate::base::id::MessageId;
 use crate::base::time::Time;
 
@@ -48,7 +49,7 @@ impl IncomingQuery {
 
         // The backoff must not skip the rest of the query, in which a broken link may have recovered.
         let longest = (self.deadline.since(now) / 2).max(retry_interval);
-        *next = now + retry_interval.saturating_mul(1 << (*sent).min(12)).min(longest);
+        *next = now + Backoff::new(retry_interval, longest).nth((*sent).min(12));
         *earliest = now + retry_interval;
         *sent = sent.saturating_add(1);
         Some(response)

@@ -39,6 +39,7 @@ use super::{Detector, Members, Membership, Reply, Source};
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::route::Route;
+use crate::base::backoff::Backoff;
 use crate::base::id::{MemberState, NodeId, is_reachable};
 use crate::base::time::Time;
 use crate::transport::context::Ctx;
@@ -52,8 +53,7 @@ const MISSES_BEFORE_NOTICE: u8 = 3;
 const OBSERVERS_REQUIRED: usize = 3;
 /// The minimum time between two address changes. It doubles with each change, because a node with two
 /// addresses would otherwise flap between them.
-const ADDR_BACKOFF_MIN: Duration = Duration::from_secs(1);
-const ADDR_BACKOFF_MAX: Duration = Duration::from_secs(600);
+const ADDR_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
 
 /// A source address that differs from the advertised one, and the members that have recently observed this
 /// node there (rule A6).
@@ -97,7 +97,7 @@ impl ObservedAddr {
     pub(super) fn try_change(&mut self, now: Time) -> bool {
         let is_allowed = now >= self.next_change_at;
         if is_allowed {
-            self.backoff = (self.backoff * 2).clamp(ADDR_BACKOFF_MIN, ADDR_BACKOFF_MAX);
+            self.backoff = ADDR_BACKOFF.after(self.backoff);
             self.next_change_at = now + self.backoff;
             self.addr = None;
             self.observers = Vec::new();

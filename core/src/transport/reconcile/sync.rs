@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::exchange::Exchange;
 use super::{Fingerprints, Peer, Table};
 use crate::api::config::MembershipConfig;
+use crate::base::backoff::Backoff;
 use crate::base::deadlines::soonest;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -56,7 +57,8 @@ impl Fruitless {
         let interval = cx.config.membership.probe_interval;
         let pause_max = interval * FRUITLESS_PERIODS_MAX;
         let continues = root != self.root && cx.now < self.at + self.pause + pause_max;
-        let pause = if continues { (self.pause * 2).clamp(interval, pause_max) } else { Duration::ZERO };
+        let pause =
+            if continues { Backoff::new(interval, pause_max).after(self.pause) } else { Duration::ZERO };
         *self = Self { root, at: cx.now, pause };
     }
 }
@@ -78,8 +80,8 @@ impl Difference {
             return Time::ZERO;
         }
 
-        let pause = settings.reconcile_interval.saturating_mul(1 << (self.unanswered - 1).min(16));
-        self.asked_at + pause.min(settings.probe_interval * RETRY_PERIODS_MAX)
+        let backoff = Backoff::new(settings.reconcile_interval, settings.probe_interval * RETRY_PERIODS_MAX);
+        self.asked_at + backoff.nth((self.unanswered - 1).min(16))
     }
 }
 

@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
+use bruit_udp::core::Backoff;
 use bruit_udp::core::limits::QUERY_BYTES_MAX;
 use rustix::process::{Pid, Signal, kill_process_group};
 
@@ -27,8 +28,7 @@ use crate::base::label::harmless;
 pub(crate) use background::start_reaper;
 
 /// The bounds of the interval at which a running command is polled. The interval doubles after each poll.
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
-const POLL_INTERVAL_MAX: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(20));
 /// The maximum number of bytes of a command's standard error that are logged.
 const STDERR_BYTES_MAX: usize = 300;
 /// The agent's environment variables that commands must not inherit.
@@ -146,7 +146,7 @@ impl Run<'_> {
         let mut shell = Shell::start(self).map_err(not_started)?;
 
         let deadline = Instant::now() + self.within;
-        let mut pause = POLL_INTERVAL_MIN;
+        let mut pause = POLL_INTERVAL.first;
         let status = loop {
             let status = shell.poll_exit();
             // Reading after the status check ensures that the output of an exited shell is complete.
@@ -160,7 +160,7 @@ impl Run<'_> {
                 return Err(HookError::new(format!("timed out after {}", format_ms(millis(self.within)))));
             }
             thread::sleep(pause.min(remaining));
-            pause = (pause * 2).min(POLL_INTERVAL_MAX);
+            pause = POLL_INTERVAL.after(pause);
         };
 
         let (output, errors) = shell.detach();

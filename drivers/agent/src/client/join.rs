@@ -11,6 +11,8 @@ use bruit_driver::split_list;
 use serde::Serialize;
 use serde_json::json;
 
+use bruit_udp::core::Backoff;
+
 use crate::base::duration::{format_ms, millis};
 use crate::base::failure::Failure;
 use crate::base::label::{harmless, label};
@@ -22,8 +24,7 @@ use crate::protocol::{PeerView, Reply, Request};
 /// The maximum wait without `--wait`. It covers the join handshake on most networks.
 const DEFAULT_WAIT: Duration = Duration::from_millis(500);
 /// The bounds of the interval at which the agent is polled. The interval doubles after each poll.
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
-const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
 /// The state of one seed.
 #[derive(Debug, Serialize)]
@@ -130,7 +131,7 @@ fn poll(
     timeout: Duration,
 ) -> Result<Vec<SeedReport>, Failure> {
     let started = Instant::now();
-    let mut pause = POLL_INTERVAL_MIN;
+    let mut pause = POLL_INTERVAL.first;
     loop {
         let live = live_members(stream)?;
         let peers =
@@ -147,7 +148,7 @@ fn poll(
         }
 
         thread::sleep(pause.min(remaining));
-        pause = (pause * 2).min(POLL_INTERVAL_MAX);
+        pause = POLL_INTERVAL.after(pause);
     }
 }
 

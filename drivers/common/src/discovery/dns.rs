@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use bruit_core::Backoff;
 use bruit_core::Time;
 
 /// The interval at which a successfully resolved DNS name is resolved again.
@@ -50,7 +51,7 @@ impl Connectivity {
     /// Returns the delay before the next lookup, after `tries` consecutive lookups that did not help.
     fn backoff(self, tries: u32) -> Duration {
         let max = if self == Self::NoQuorum { NO_QUORUM_INTERVAL } else { RESOLVE_INTERVAL };
-        Duration::from_secs(1 << tries.min(6)).min(max)
+        Backoff::new(Duration::from_secs(1), max).nth(tries)
     }
 }
 

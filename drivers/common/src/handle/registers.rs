@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bruit_core::Backoff;
 use bruit_core::Time;
 use bruit_core::registers::{Fence, Recovery, RegisterError as ErrorKind, RegisterRequest, RegisterState};
 use bruit_core::text::quoted;
@@ -13,9 +14,8 @@ use crate::handle::shared::{Shared, WakeUp};
 /// How long a query of the registers' state waits for its test read.
 pub const REGISTER_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The longest delay after the first conflict of an update. It is about the duration of a commit.
-const CONFLICT_DELAY_INITIAL: Duration = Duration::from_millis(4);
-const CONFLICT_DELAY_MAX: Duration = Duration::from_millis(500);
+/// The longest delays after the conflicts of an update. The first is about the duration of a commit.
+const CONFLICT_DELAY: Backoff = Backoff::new(Duration::from_millis(4), Duration::from_millis(500));
 
 #[derive(Clone, Debug)]
 enum Fencing {
@@ -149,7 +149,6 @@ impl<W: WakeUp> RegisterClient<W> {
     /// Returns the delay after a conflict: exponential backoff with full jitter.
     #[must_use]
     pub fn conflict_delay(&self, earlier_conflicts: u32) -> Duration {
-        let max = CONFLICT_DELAY_INITIAL.saturating_mul(2_u32.saturating_pow(earlier_conflicts));
-        self.shared.lock().random_delay(max.min(CONFLICT_DELAY_MAX))
+        self.shared.lock().random_delay(CONFLICT_DELAY.nth(earlier_conflicts))
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 use std::{iter, thread};
 
+use bruit_core::Backoff;
 use bruit_core::quorum::{RosterChange, RosterVersion};
 use bruit_core::{Answer, Command, Rejected};
 
@@ -16,14 +17,14 @@ const RESPONSE_TIMEOUT_LEASES: u32 = 2;
 ///
 /// The backoff stops far below half a lease, because the voters' responses expire after that time.
 fn roster_retry_delays(lease: Duration, within: Duration) -> impl Iterator<Item = Duration> {
-    let longest = FIRST_RETRY_DELAY.max(lease / 16);
+    let backoff = Backoff::new(FIRST_RETRY_DELAY, FIRST_RETRY_DELAY.max(lease / 16));
     let mut next = FIRST_RETRY_DELAY;
     let mut remaining = within;
 
     iter::from_fn(move || {
         let delay = next.min(remaining);
         remaining -= delay;
-        next = longest.min(next * 2);
+        next = backoff.after(next);
         (!delay.is_zero()).then_some(delay)
     })
 }

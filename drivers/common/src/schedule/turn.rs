@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bruit_core::Backoff;
 use bruit_core::text::quoted;
 
 use super::holder::{Holder, Occurrence, RequestFailure, TurnResult};
@@ -17,8 +18,7 @@ const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 const READINGS_PER_RECORD: u32 = 60;
 /// After this many readings it looks for an operator's request, which costs one read of a register.
 const READINGS_PER_REQUEST: u32 = 3;
-const REQUEST_DELAY_INITIAL: Duration = Duration::from_millis(50);
-const REQUEST_DELAY_MAX: Duration = Duration::from_secs(2);
+const REQUEST_DELAY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
 /// Waits for the next run, runs it and records its result. Returns early if the turn ends.
 ///
@@ -213,7 +213,7 @@ impl<'a, H: Holder> Turn<'a, H> {
     where
         F: Future<Output = Result<T, RequestFailure>>,
     {
-        let mut delay = REQUEST_DELAY_INITIAL;
+        let mut delay = REQUEST_DELAY.first;
         loop {
             let reason = match request().await {
                 Ok(response) => return Ok(response),
@@ -222,13 +222,13 @@ impl<'a, H: Holder> Turn<'a, H> {
                     return Err(reason.into());
                 }
             };
-            if delay == REQUEST_DELAY_INITIAL {
+            if delay == REQUEST_DELAY.first {
                 self.holder
                     .log("schedule-delayed", &format!("{} waits: {reason}", quoted(self.schedule.name())));
             }
 
             self.holder.sleep(delay).await;
-            delay = (delay * 2).min(REQUEST_DELAY_MAX);
+            delay = REQUEST_DELAY.after(delay);
         }
     }
 

@@ -28,14 +28,14 @@ struct Overdue {
 /// The factor by which periodic traffic slows down while acks are delayed, and the probe history from which
 /// it is computed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(in crate::membership::swim) struct Backoff {
+pub(in crate::membership::swim) struct ProbeBackoff {
     overdue: VecDeque<Overdue>,
     factor: u32,
     /// The send time of the latest ping that was acknowledged within the probe timeout.
     last_timely_ping_at: Time,
 }
 
-impl Backoff {
+impl ProbeBackoff {
     pub(in crate::membership::swim) fn factor(&self) -> u32 {
         self.factor.max(1)
     }
@@ -104,7 +104,7 @@ mod tests {
     fn backoff_factor_is_raised_only_while_acks_are_delayed() {
         let settings = Config::lan("test").membership;
         let late = Time::ZERO + settings.probe_timeout * 2;
-        let mut backoff = Backoff::default();
+        let mut backoff = ProbeBackoff::default();
 
         backoff.on_overdue(NodeId(2), 7, Time::ZERO, Time::ZERO + settings.probe_interval);
         backoff.on_overdue_ack(NodeId(2), 7, &settings, late);

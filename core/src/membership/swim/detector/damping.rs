@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::config::Config;
 use crate::api::estimate::suspicion_min;
+use crate::base::backoff::Backoff;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::limits::RETURNS_MAX;
 use crate::base::time::{Time, nanos};
@@ -80,7 +81,7 @@ const PROBATION_MAX: Duration = Duration::from_secs(600);
 /// the maximum suspicion timeout, doubled for each return from Down.
 fn probation_period(config: &Config, members: u32, returns: u8) -> Duration {
     let longest = suspicion_min(config, members) * u32::from(config.membership.suspicion_max_mult);
-    longest.saturating_mul(1 << returns.min(RETURNS_MAX)).min(PROBATION_MAX)
+    Backoff::new(longest, PROBATION_MAX).nth(returns.min(RETURNS_MAX))
 }
 
 impl Members {

@@ -18,7 +18,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::backoff::Backoff;
+use super::backoff::ProbeBackoff;
 use super::ping::Pings;
 use super::relay::Relays;
 use crate::api::error::Misbehavior;
@@ -65,7 +65,7 @@ pub(in crate::membership::swim) struct Prober {
     /// The round-trip estimate from probes that were acknowledged without a retry.
     pub(in crate::membership::swim) round_trip: RoundTrip,
     pub(in crate::membership::swim) recent_round_trips: RecentRoundTrips,
-    backoff: Backoff,
+    backoff: ProbeBackoff,
     pub(in crate::membership::swim) relays: Relays,
     pub(in crate::membership::swim) pings: Pings,
     /// Until this time, an ack may respond to a call.

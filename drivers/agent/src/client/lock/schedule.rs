@@ -22,6 +22,8 @@ use rustix::fs::{Access, access};
 use rustix::process::{self, Pid, WaitOptions};
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 
+use bruit_udp::core::Backoff;
+
 use super::signals::{SignalPipe, not_ignored};
 use super::stderr::warn_if_writable;
 use super::{EXIT_NOT_FOUND, Queueing, internal, timer};
@@ -32,8 +34,7 @@ use crate::cli::{LockArgs, ScheduleArgs, ScheduleRole};
 use crate::client::schedules::{local_time, unix_seconds};
 use holder::Progress;
 
-const RETRY_DELAY_INITIAL: Duration = Duration::from_millis(250);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(8);
+const RETRY_DELAY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(8));
 const ANNOUNCED_RUNS: usize = 3;
 /// How every release refuses a TTL outside its range. The connection of a lock carries no error codes.
 const INVALID_TTL: &str = "the lock TTL is";
@@ -155,9 +156,8 @@ fn repeat_turns() -> Result<(), Failure> {
         }
         is_first = false;
 
-        let was_stable = code == Some(0) || started.elapsed() > RETRY_DELAY_MAX;
-        delay =
-            if was_stable { Duration::ZERO } else { (delay * 2).clamp(RETRY_DELAY_INITIAL, RETRY_DELAY_MAX) };
+        let was_stable = code == Some(0) || started.elapsed() > RETRY_DELAY.max;
+        delay = if was_stable { Duration::ZERO } else { RETRY_DELAY.after(delay) };
     }
     Ok(())
 }
