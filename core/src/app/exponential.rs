@@ -1,32 +1,22 @@
 //! Samples the exponential distribution with an integer table of the logarithm, because the floating-point
 //! `ln` differs between platforms.
 
+use crate::base::logarithm::log2_fraction;
+
 const STEPS: usize = 256;
 /// The constant ln 2 as a fixed-point number, scaled by 2³².
 const LN_2: u64 = 2_977_044_472;
 /// A lookup table of logarithms. Entry `i` is −ln(1/2 + i/512), scaled by 2³².
 const TABLE: [u64; STEPS + 1] = table();
 
-/// Returns −ln(x) scaled by 2³², where x = 1/2 + step/512. Computes log₂(2x) by repeated squaring, which
-/// yields one bit at a time.
+/// Returns −ln(x) scaled by 2³², where x = 1/2 + step/512.
 const fn minus_ln(step: usize) -> u64 {
     if step == STEPS {
         return 0;
     }
 
-    let mut x = ((STEPS + step) as u64) << 22;
-    let mut log2 = 0_u64;
-    let mut bit = 1_u64 << 31;
-    while bit > 0 {
-        x = (x * x) >> 30;
-        if x >= 1 << 31 {
-            log2 |= bit;
-            x >>= 1;
-        }
-        bit >>= 1;
-    }
-
-    let minus_log2 = (1_u64 << 32) - log2;
+    // −log₂(x) = 1 − log₂(2x), and 2x lies in [1, 2).
+    let minus_log2 = (1 << 32) - log2_fraction(((STEPS + step) as u64) << 22, 30, 32);
     mul_fixed(minus_log2, LN_2)
 }
 

@@ -8,6 +8,7 @@ use rand_core::{Rng as _, SeedableRng};
 
 use super::exponential::exponential;
 use super::mixing::{mix, scale};
+use crate::base::rng::shuffle;
 
 const MILLION: u32 = 1_000_000;
 
@@ -105,9 +106,7 @@ impl Random {
 
     /// Shuffles the items (Fisher and Yates).
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
-        for last in (1..items.len()).rev() {
-            items.swap(last, self.position(last + 1));
-        }
+        shuffle(items, |len| self.position(len));
     }
 
     /// Returns 32 random bytes to seed a node's generator.

@@ -33,26 +33,28 @@ const fn log2_micro(value: u32) -> u64 {
 
 /// Computes `log2_micro` without the table. `value` must be at least 2.
 const fn compute_log2_micro(value: u32) -> u64 {
+    const DIGITS: u32 = 30;
+
     let integer_part = value.ilog2();
+    let fraction = log2_fraction((value as u64) << (31 - integer_part), 31, DIGITS);
+    integer_part as u64 * 1_000_000 + ((fraction * 1_000_000) >> DIGITS)
+}
 
-    // The mantissa is a fixed-point number in [1, 2) with 31 fractional bits. Each squaring yields the next
-    // binary digit of the logarithm.
-    let mut mantissa = (value as u64) << (31 - integer_part);
-    let mut digits = 0_u64;
-    let mut i = 0;
+/// Returns the first binary `digits` of log₂ of a number in [1, 2), which has `precision` fractional bits.
+/// The precision decides the rounding, so a change would alter the traces of seeds.
+pub(crate) const fn log2_fraction(mut mantissa: u64, precision: u32, mut digits: u32) -> u64 {
+    let mut fraction = 0;
 
-    // A power of two has no further digits.
-    while i < 30 && mantissa != 1 << 31 {
-        mantissa = (mantissa * mantissa) >> 31;
-        digits <<= 1;
-        if mantissa >= 1 << 32 {
+    // Each squaring yields the next digit. Once the mantissa is 1, all further digits are zero.
+    while digits > 0 && mantissa != 1 << precision {
+        digits -= 1;
+        mantissa = (mantissa * mantissa) >> precision;
+        if mantissa >= 2 << precision {
             mantissa >>= 1;
-            digits |= 1;
+            fraction |= 1 << digits;
         }
-        i += 1;
     }
-
-    integer_part as u64 * 1_000_000 + ((digits * 1_000_000) >> i)
+    fraction
 }
 
 /// Returns log₁₀ of `value`, rounded up. Returns 0 for 0.
