@@ -368,8 +368,8 @@ impl<S: 'static> Test<S> {
     /// Sets the hosts' wall clocks so that a schedule is due this long after the start of each run. The test of
     /// a nightly job then takes no night.
     ///
-    /// A new schedule has no past, so the time must exceed the [warm-up](Self::warm_up). With the default
-    /// settings, 40 s falls into the faults.
+    /// The time must exceed the [warm-up](Self::warm_up), because a schedule skips the times before its
+    /// creation. With the default settings, 40 s falls into the faults.
     pub fn due_after(mut self, schedule: &Schedule, time: Duration) -> Self {
         let unshifted = UNIX_EPOCH + Duration::from_nanos(WallClock::Right.nanos(Time::ZERO + time, 0));
         let offset = schedule.next_after(unshifted).duration_since(unshifted).unwrap_or_default();

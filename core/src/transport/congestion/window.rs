@@ -7,6 +7,10 @@
 //!    queue of this path, and becomes part of the minimum round trip.
 //!
 //! No rule measures a rate, so the pauses of a sender cannot be mistaken for a slow path.
+//!
+//! `tests/networks` measures the constants together. The minimum windows were also compared with higher values,
+//! which make policers drop more. No ratio has a measurement of its own: each follows the cited RFC, or is an
+//! estimate.
 
 use core::time::Duration;
 
@@ -42,6 +46,39 @@ const LOSSY_ONE_IN: u64 = 12;
 const ADDITIVE_INCREASE: u64 = 3 * SEGMENT;
 /// One lost datagram shrinks even a small window by only one part in this many.
 const STEPS_MIN: u64 = 5;
+/// The losses of a round, or one drain, divide the window by at most this (RFC 9002, section 7.3.2).
+const REDUCTION_MAX: u64 = 2;
+/// An outage divides the window by this, because the route may have changed.
+const OUTAGE_REDUCTION: u64 = 4;
+/// A window counts as used up to this multiple of the bytes in flight (RFC 7661, section 4.3).
+const USED_PER_FLIGHT: u64 = 2;
+/// A target stays one part in this many below the measured capacity, so that a queue empties.
+const MARGIN_ONE_IN: u64 = 8;
+/// Pacing is one part in this many faster than the window (RFC 9002, section 7.7).
+const HEADROOM_ONE_IN: u64 = 4;
+/// This many lost bytes in a lossy round are unlikely to be chance.
+const CERTAIN_LOSS: u64 = WINDOW_INITIAL / 4;
+
+/// From this queueing delay on, the gain is at most `RISING_GAIN_MAX`.
+const RISING_DELAY: Duration = Duration::from_millis(30);
+const RISING_GAIN_MAX: u64 = GAIN_MAX / 4;
+/// A long path has more jitter, so one part in this many of its round trip is added to `RISING_DELAY`.
+const JITTER_ONE_IN: u32 = 16;
+/// Jitter explains a delay of up to this many deviations of the round trip.
+const JITTER_DEVIATIONS: u32 = 8;
+/// The delay that timers typically add, which exceeds the whole round trip of a short path.
+const TIMER_DELAY: Duration = Duration::from_millis(4);
+/// A longer queueing delay counts as congestion, whatever the jitter.
+const CONGESTED_DELAY: Duration = Duration::from_millis(60);
+/// How long an idle path remembers congestion.
+const CONGESTION_MEMORY: Duration = DRAIN_TIME.saturating_mul(2);
+
+/// A plateau ends if the round trip changes by more than one part in this many of the queueing delay.
+const PLATEAU_TOLERANCE_ONE_IN: u32 = 4;
+/// A delay is no queue of this path if it survives a division of the window by this.
+const PLATEAU_REDUCTION: u64 = 3;
+/// A path that delivers fewer bytes than this for each lost one has a full queue.
+const DELIVERED_PER_LOST_MIN: u64 = 4;
 
 /// Whether half of the window was in use when a datagram was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,8 +183,8 @@ impl Window {
 
     /// Returns the gain. It is capped once a queue builds up, because doubling would overshoot by a window.
     fn current_gain(&self) -> u64 {
-        let is_rising = self.queueing() >= DELAY_MAX / 4 + self.base.unwrap_or_default() / 16;
-        if is_rising { self.gain.min(GAIN_MAX / 4) } else { self.gain }
+        let is_rising = self.queueing() >= RISING_DELAY + self.base.unwrap_or_default() / JITTER_ONE_IN;
+        if is_rising { self.gain.min(RISING_GAIN_MAX) } else { self.gain }
     }
 
     pub(super) fn is_doubling(&self) -> bool {
@@ -162,14 +199,14 @@ impl Window {
         let stretched = nanos(DELAY_MAX) * WINDOW_PACED.saturating_sub(self.bytes) / WINDOW_PACED;
         let period = nanos(self.round_trip().max(self.base.unwrap_or(expected))).max(stretched);
 
-        let headroom = if self.is_doubling() { self.bytes } else { self.bytes / 4 };
+        let headroom = if self.is_doubling() { self.bytes } else { self.bytes / HEADROOM_ONE_IN };
         Duration::from_nanos(period.saturating_mul(bytes) / (self.bytes + headroom))
     }
 
     /// Forgets the window, unless the path was congested a moment ago (RFC 9002, section 7.8).
     pub(super) fn restart_after_idling(&mut self, idle: Duration) {
-        let was_congested = self.queueing() > DELAY_MAX / 2 || self.bytes < WINDOW_PACED;
-        if was_congested && idle < DRAIN_TIME * 2 {
+        let was_congested = self.queueing() > CONGESTED_DELAY || self.bytes < WINDOW_PACED;
+        if was_congested && idle < CONGESTION_MEMORY {
             self.bytes = self.bytes.min(WINDOW_INITIAL);
         } else {
             *self = Self { base: self.base, ..Self::default() };
@@ -177,7 +214,7 @@ impl Window {
     }
 
     pub(super) fn restart_after_outage(&mut self) {
-        self.bytes = (self.bytes / 4).clamp(WINDOW_PACED, WINDOW_INITIAL).min(self.bytes);
+        self.bytes = (self.bytes / OUTAGE_REDUCTION).clamp(WINDOW_PACED, WINDOW_INITIAL).min(self.bytes);
         self.gain = GAIN_MAX;
         self.round = Round::default();
     }
@@ -202,12 +239,12 @@ impl Window {
 
     pub(super) fn on_lost(&mut self, bytes: u64, flight: Flight) {
         self.round.lost += bytes;
-        self.round.floor = self.round.floor.max(self.bytes / 2);
-        let floor = self.round.floor.max(flight.window_min() / 2);
+        self.round.floor = self.round.floor.max(self.bytes / REDUCTION_MAX);
+        let floor = self.round.floor.max(flight.window_min() / REDUCTION_MAX);
         self.shrink_to(self.bytes.saturating_sub(self.step(bytes)).max(floor));
 
         // Several losses end the fast growth before the round does.
-        if self.round.is_lossy() && self.round.lost >= WINDOW_INITIAL / 4 {
+        if self.round.is_lossy() && self.round.lost >= CERTAIN_LOSS {
             self.gain = 1;
         }
     }
@@ -221,7 +258,7 @@ impl Window {
         if resolved_end > self.round.end && self.round.delivered + self.round.lost >= WINDOW_INITIAL {
             if self.round.is_lossy() {
                 self.gain = 1;
-            } else if self.queueing() <= self.base.unwrap_or_default() + DELAY_MIN / 2 {
+            } else if self.queueing() <= self.base.unwrap_or_default() + TIMER_DELAY {
                 // With more data in a queue than on the path, there is no capacity left to find.
                 self.gain = (self.gain * 2).min(GAIN_MAX);
             }
@@ -236,7 +273,8 @@ impl Window {
 
         let round_trip = self.round_trip();
         let queueing = self.queueing();
-        self.plateau.take_if(|plateau| plateau.round_trip.abs_diff(round_trip) > queueing / 4);
+        self.plateau
+            .take_if(|plateau| plateau.round_trip.abs_diff(round_trip) > queueing / PLATEAU_TOLERANCE_ONE_IN);
         if queueing > DELAY_MAX {
             self.drain(number, flight);
         }
@@ -244,8 +282,8 @@ impl Window {
 
     /// Drains a short queue after a loss. The round trip's `deviation` distinguishes a queue from jitter.
     pub(super) fn drain_if_overflowing(&mut self, number: u64, deviation: Duration, flight: Flight) {
-        let noise = DELAY_MIN + deviation * 8;
-        if self.queueing() > noise.min(DELAY_MAX / 2) {
+        let noise = DELAY_MIN + deviation * JITTER_DEVIATIONS;
+        if self.queueing() > noise.min(CONGESTED_DELAY) {
             self.drain(number, flight);
         }
     }
@@ -257,19 +295,21 @@ impl Window {
         }
 
         // Shrinking the unused part of a window would have no effect.
-        let used = self.bytes.min(flight.bytes * 2);
+        let used = self.bytes.min(flight.bytes * USED_PER_FLIGHT);
         let round_trip = self.round_trip();
         let plateau = *self.plateau.get_or_insert(Plateau { since: flight.now, round_trip, window: used });
 
         // A full queue is level too, but it drops much of the data.
-        let is_level = self.bytes * 3 <= plateau.window || flight.now.since(plateau.since) >= DRAIN_TIME;
-        if is_level && self.round.lost * 4 <= self.round.delivered {
+        let is_level =
+            self.bytes * PLATEAU_REDUCTION <= plateau.window || flight.now.since(plateau.since) >= DRAIN_TIME;
+        if is_level && self.round.lost * DELIVERED_PER_LOST_MIN <= self.round.delivered {
             *self = Self { bytes: self.bytes.max(plateau.window), base: Some(round_trip), ..Self::default() };
             return;
         }
 
         let delivered = used.saturating_mul(nanos(self.base.unwrap_or_default())) / nanos(round_trip).max(1);
-        self.shrink_to((delivered - delivered / 8).max(used / 2).max(flight.window_min()));
+        let target = delivered - delivered / MARGIN_ONE_IN;
+        self.shrink_to(target.max(used / REDUCTION_MAX).max(flight.window_min()));
         self.round.floor = self.round.floor.min(self.bytes);
         self.gain = 1;
         self.drained_end = flight.end;
@@ -280,8 +320,10 @@ impl Window {
     pub(super) fn match_reverse_traffic(&mut self, bytes: u64, paths: usize) {
         // With more paths or a longer queue, the other protocols would starve.
         const PATHS_MAX: usize = 4;
-        if paths <= PATHS_MAX && self.queueing() <= DELAY_MAX * 2 {
-            self.bytes = self.bytes.max(bytes - bytes / 8).min(WINDOW_MAX);
+        const QUEUEING_MAX: Duration = DELAY_MAX.saturating_mul(2);
+
+        if paths <= PATHS_MAX && self.queueing() <= QUEUEING_MAX {
+            self.bytes = self.bytes.max(bytes - bytes / MARGIN_ONE_IN).min(WINDOW_MAX);
         }
     }
 

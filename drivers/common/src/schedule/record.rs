@@ -140,9 +140,13 @@ impl Record {
         loop {
             let bytes = serde_json::to_vec(&self).expect("a record has only string keys");
             let fits = key.len() + bytes.len() <= REGISTER_BYTES_MAX;
-            if fits || self.error.pop().or_else(|| self.member.pop()).is_none() {
+
+            // JSON escapes make the length hard to predict, so remove one character at a time.
+            let expendable = if self.error.is_empty() { &mut self.member } else { &mut self.error };
+            if fits || expendable.is_empty() {
                 return bytes;
             }
+            expendable.pop();
         }
     }
 }

@@ -23,7 +23,7 @@ pub(super) enum Step {
 pub(super) fn step(schedule: &Schedule, stored: Option<&Record>, now: Seconds) -> Step {
     let rule = schedule.rule_text();
     let Some(old) = stored else {
-        // A new schedule has no past.
+        // A new schedule does not catch up on the times before its creation.
         let next = schedule.after(now);
         let empty = Record { format: FORMAT, offset: schedule.offset_at(next), ..Record::default() };
         return Step::Store(Record { rule, next, success_due: next, written: now, ..empty });
@@ -35,7 +35,8 @@ pub(super) fn step(schedule: &Schedule, stored: Option<&Record>, now: Seconds) -
     let has_new_rule = old.rule != rule;
     let new = Record { rule, written: now.max(old.written), ..old.clone() };
     if old.next <= now {
-        // Missed runs coalesce. A changed rule has no past, but a run that was owed stays owed.
+        // One run makes up for all missed ones. A changed rule applies only from now on, so the missed run
+        // keeps the time that the old rule gave it.
         let due = if has_new_rule { old.next } else { schedule.latest(old.next, now) };
         let next =
             schedule.after(if has_new_rule { now } else { now.max(next_in_local_zone(schedule, old)) });

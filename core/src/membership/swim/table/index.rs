@@ -17,16 +17,15 @@ use crate::transport::reconcile::position;
 
 /// The number of low bits in a cell that hold the entry's row number.
 ///
-/// The high bits hold the entry's *lag*: the distance from its key's ideal position to the end of the cell,
-/// in fractions of a cell. A search compares lags instead of keys, because reading each key would cost a
-/// cache miss.
+/// The high bits hold the entry's *displacement*: the distance from its key's ideal position to the end of
+/// the cell, in fractions of a cell. A search compares displacements instead of keys, because reading each
+/// key would cost a cache miss.
 const ROW_BITS: u32 = 22;
 const ROW_MASK: u32 = (1 << ROW_BITS) - 1;
 const STEPS_PER_CELL: usize = 16;
 /// The largest distance from a key's ideal position that a cell can store. Larger distances saturate.
 const DISPLACEMENT_MAX: usize = (u32::MAX >> ROW_BITS) as usize;
-/// The value of an empty cell. No entry has a lag (see `ROW_BITS`) of 0, so an empty cell sorts after all
-/// keys.
+/// The value of an empty cell. No entry has a displacement of 0, so an empty cell sorts after all keys.
 const EMPTY: u32 = 0;
 /// The number of cells that a lookup scans linearly before it switches to exponential search. This bounds the
 /// cost if a peer chooses ids with the same home cell.
@@ -89,7 +88,7 @@ pub(super) struct OrderedIndex<K> {
 }
 
 /// Packs a row number and its distance from its ideal position (`displacement`) into a cell.
-#[expect(clippy::cast_possible_truncation, reason = "the maximum lag fits")]
+#[expect(clippy::cast_possible_truncation, reason = "the maximum displacement fits")]
 #[inline(always)]
 fn cell(displacement: usize, row: u32) -> u32 {
     (displacement.min(DISPLACEMENT_MAX) as u32) << ROW_BITS | row
@@ -327,7 +326,7 @@ impl<K: Key> OrderedIndex<K> {
             assert_eq!(
                 *stored,
                 cell(displacement(self.ideal_position_of(row, rows), at), row),
-                "an entry has its lag"
+                "an entry has its displacement"
             );
         }
     }
