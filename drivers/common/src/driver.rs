@@ -3,7 +3,7 @@
 //! An implementation keeps a [`Driver`] under a mutex. To handle an event, a thread locks the mutex, steps
 //! the node, unlocks, and then sends the resulting datagrams.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
@@ -22,28 +22,28 @@ use crate::disk::writer::{STALL_MAX, Store, Unwritten};
 use crate::monitoring::log::{Circumstances, LogEvents, LogQueue};
 use crate::monitoring::stop::StopReason;
 use crate::platform::runtime::{Environment, Runtime};
-use crate::subscriptions::messages::Messages;
-use crate::subscriptions::notices::{DriverNotice, Notices};
-use crate::subscriptions::readers::Readers;
-use crate::subscriptions::view::View;
+use crate::subscriptions::notices::DriverNotice;
 
 mod admin;
+mod callers;
 pub(crate) mod live;
 mod locks;
 mod monitoring;
 mod node_cell;
 mod queries;
 mod recorder;
+mod register_callers;
 mod registers;
 mod requests;
 mod schedules;
 mod settings;
 mod setup;
 mod shards;
+mod subscribers;
 mod supervision;
 mod wall_clock;
 
-use admin::AdminCallers;
+use callers::{Callers, Issuer, StepResult};
 use locks::LockUsers;
 #[cfg(feature = "udp")]
 pub(crate) use locks::finish_time;
@@ -51,11 +51,11 @@ use monitoring::Monitoring;
 use node_cell::NodeCell;
 use queries::QueryReaders;
 use recorder::Recorder;
-use registers::RegisterCallers;
-use requests::{RequestCallers, is_request_command};
+use requests::is_request_command;
 pub use settings::{Settings, Started};
 use setup::Lookup;
 use shards::ShardUsers;
+use subscribers::Subscribers;
 #[cfg(feature = "udp")]
 pub(crate) use supervision::Supervised;
 use supervision::Supervisors;
@@ -85,12 +85,46 @@ pub struct SendAnew {
 /// The result of a ping: its round-trip time, or `None` if no attempt got a response.
 type PingResult = Option<Duration>;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum RunState {
+    #[default]
     Running,
     /// The node stops when its leave has completed.
     StopsAfterLeave,
     Stopped,
+}
+
+/// Whether the node runs, and how it has ended.
+#[derive(Debug, Default)]
+pub(crate) struct Lifecycle {
+    state: RunState,
+    /// Whether subscriptions stay open after the node stops. If so, the owner of this driver closes them by
+    /// calling `end` after the last disk write.
+    pub(crate) defers_end: bool,
+    departed: Option<bool>,
+    /// Whether a panic has interrupted the handling of an event, which may leave the node inconsistent.
+    has_panicked: bool,
+    /// Selects the events at which a test injects a panic.
+    panics_at: Option<fn(&Event<'_>) -> bool>,
+}
+
+/// What the event loop must know, besides the datagrams, when it next sends.
+#[derive(Debug, Default)]
+struct Sends {
+    anew: Vec<SendAnew>,
+    /// The destinations to which several datagrams may be sent in one batch.
+    batch_receivers: Vec<SocketAddr>,
+}
+
+impl Sends {
+    fn collect(&mut self, node: &Node) {
+        let capacity = SENDS_ANEW_MAX.saturating_sub(self.anew.len());
+        let sends = node.sends_anew().take(capacity);
+        self.anew.extend(sends.map(|(to, bytes, again)| SendAnew { to, bytes: bytes.to_vec(), again }));
+
+        let capacity = BATCH_RECEIVERS_MAX.saturating_sub(self.batch_receivers.len());
+        self.batch_receivers.extend(node.batch_receivers().take(capacity));
+    }
 }
 
 /// Wraps a node and handles the journal, notices and persistence for each event. The caller sends the
@@ -98,54 +132,37 @@ enum RunState {
 #[derive(Debug)]
 pub struct Driver {
     pub(crate) node: NodeCell,
+    pub(crate) lifecycle: Lifecycle,
+
+    // The system around the node.
     clock: Clock,
     environment: Environment,
     wall_clock: WallClockWatch,
+    lookup: Lookup,
+    sends: Sends,
+    /// The time until which the driver's loop sleeps, unless it is woken.
+    asleep_until: Time,
+
+    // The disk.
     recorder: Recorder,
-    state: RunState,
-    /// Whether subscriptions stay open after the node stops. If so, the owner of this driver closes them by
-    /// calling `end` after the last disk write.
-    pub(crate) defers_end: bool,
-    readers: Readers,
+    store: Option<Store>,
+    unwritten: Unwritten,
+
+    // Those who observe the node.
+    subscribers: Subscribers,
     /// The notices for the application of a host. None is dropped, because the host takes them after each input.
     pub(crate) app_notices: Option<VecDeque<Notice<'static>>>,
-    query_readers: QueryReaders,
-    register_callers: RegisterCallers,
-    request_callers: RequestCallers,
-    admin_callers: AdminCallers,
-    pub(crate) monitoring: Monitoring,
     pub(crate) waiters: Waiters,
     /// Set whenever the member's status changes. The owner of this driver clears it.
     pub(crate) has_changed: bool,
-    /// The capacity of each reader's notice queue.
-    notices_max: usize,
-    store: Option<Store>,
-    unwritten: Unwritten,
-    lookup: Lookup,
-    departed: Option<bool>,
-    sends_anew: Vec<SendAnew>,
-    /// The destinations to which several datagrams may be sent in one batch. They are collected from
-    /// [`Node::batch_receivers`] between sends.
-    batch_receivers: Vec<SocketAddr>,
-    pings: BTreeMap<PingId, Option<PingResult>>,
-    notices_sent: u64,
-    notices_missed: u64,
+    pub(crate) monitoring: Monitoring,
     log: LogQueue,
-    /// The number of member changes so far.
-    view_version: u64,
-    /// The number of change notices for the member maps so far.
-    store_version: u64,
-    /// The cached snapshot of the view, which may be outdated.
-    view: Option<Arc<View>>,
-    /// The time until which the driver's loop sleeps, unless it is woken.
-    asleep_until: Time,
+
+    // Those who use the node.
+    callers: Callers,
     lock_users: LockUsers,
     shard_users: ShardUsers,
     supervisors: Supervisors,
-    /// Whether a panic has interrupted the handling of an event, which may leave the node inconsistent.
-    has_panicked: bool,
-    /// Selects the events at which a test injects a panic.
-    panics_at: Option<fn(&Event<'_>) -> bool>,
 }
 
 impl Driver {
@@ -158,41 +175,26 @@ impl Driver {
     ) -> Self {
         Self {
             node: NodeCell(Some(Box::new(node))),
+            lifecycle: Lifecycle::default(),
             clock,
             environment,
             wall_clock: WallClockWatch::default(),
+            lookup: Lookup::Idle,
+            sends: Sends::default(),
+            asleep_until: Time::MAX,
             recorder,
-            state: RunState::Running,
-            defers_end: false,
-            readers: Readers::default(),
-            app_notices: None,
-            query_readers: QueryReaders::default(),
-            register_callers: RegisterCallers::default(),
-            request_callers: RequestCallers::default(),
-            admin_callers: AdminCallers::default(),
-            monitoring: Monitoring::default(),
-            waiters: Waiters::default(),
-            has_changed: false,
-            notices_max,
             store: None,
             unwritten: Unwritten::default(),
-            lookup: Lookup::Idle,
-            departed: None,
-            sends_anew: Vec::new(),
-            batch_receivers: Vec::new(),
-            pings: BTreeMap::new(),
-            notices_sent: 0,
-            notices_missed: 0,
+            subscribers: Subscribers { notices_max, ..Subscribers::default() },
+            app_notices: None,
+            waiters: Waiters::default(),
+            has_changed: false,
+            monitoring: Monitoring::default(),
             log: LogQueue::default(),
-            view_version: 0,
-            store_version: 0,
-            view: None,
-            asleep_until: Time::MAX,
+            callers: Callers::default(),
             lock_users: LockUsers::default(),
             shard_users: ShardUsers::default(),
             supervisors: Supervisors::default(),
-            has_panicked: false,
-            panics_at: None,
         }
     }
 
@@ -275,18 +277,30 @@ impl Driver {
     /// Propagates a panic of the node, which is a bug in bruit. The driver stops first, which ends its
     /// subscriptions and tokens.
     pub fn step(&mut self, event: Event<'_>, out: &mut Outbox) -> Option<Result<Answer, Rejected>> {
+        self.step_for(&mut Issuer::Reader, event, out).answer
+    }
+
+    /// Like [`step`](Self::step), but the result of a request goes to its issuer. A caller stays in `issuer` if
+    /// the node rejects the command.
+    fn step_for(&mut self, issuer: &mut Issuer, event: Event<'_>, out: &mut Outbox) -> StepResult {
         if self.is_stopped() {
-            return matches!(event, Event::Command(_)).then_some(Err(Rejected::Stopped));
+            let answer = matches!(event, Event::Command(_)).then_some(Err(Rejected::Stopped));
+            return StepResult { answer, taken: None };
         }
 
-        panic::catch_unwind(AssertUnwindSafe(|| self.step_running(event, out))).unwrap_or_else(|cause| {
-            self.has_panicked = true;
+        let result = panic::catch_unwind(AssertUnwindSafe(|| self.step_running(issuer, event, out)));
+        result.unwrap_or_else(|cause| {
+            // A queued register request has its caller on another thread, which the panic does not reach.
+            if let Issuer::Register(caller) = std::mem::take(issuer) {
+                caller.on_stopped();
+            }
+            self.lifecycle.has_panicked = true;
             self.halt();
             panic::resume_unwind(cause)
         })
     }
 
-    fn step_running(&mut self, event: Event<'_>, out: &mut Outbox) -> Option<Result<Answer, Rejected>> {
+    fn step_running(&mut self, issuer: &mut Issuer, event: Event<'_>, out: &mut Outbox) -> StepResult {
         self.report_lookup(out);
         self.correct_wall_clock(&event, out);
         let is_tick = matches!(event, Event::Tick);
@@ -306,32 +320,33 @@ impl Driver {
         let was_giving_up_vote = self.node.quorum().gives_up_vote();
         let leave = self.prepare_leave(&event, now);
         if leave.is_some() && phase == Phase::Running {
-            self.departed = None;
+            self.lifecycle.departed = None;
         }
 
-        assert!(!self.panics_at.is_some_and(|selects| selects(&event)), "a test has injected this panic");
+        assert!(
+            !self.lifecycle.panics_at.is_some_and(|selects| selects(&event)),
+            "a test has injected this panic"
+        );
         self.node.handle_into(event, now, out);
         if let Some(dir) = self.store.as_ref().and_then(|store| store.dir.as_ref()) {
             dir.set_boot(self.node.boot());
         }
 
-        let capacity = SENDS_ANEW_MAX.saturating_sub(self.sends_anew.len());
-        let sends = self.node.sends_anew().take(capacity);
-        self.sends_anew.extend(sends.map(|(to, bytes, again)| SendAnew { to, bytes: bytes.to_vec(), again }));
-        let capacity = BATCH_RECEIVERS_MAX.saturating_sub(self.batch_receivers.len());
-        self.batch_receivers.extend(self.node.batch_receivers().take(capacity));
-
+        self.sends.collect(&self.node);
         if let Some(trouble) = self.recorder.finish(out.iter_from(first_action), &self.node, now) {
             self.report_trouble(trouble);
         }
-        self.lock_users.is_starting_leave = leave.is_some();
-        let answer = self.perform_actions(out, first_action);
-        self.lock_users.is_starting_leave = false;
-        self.record_leave(leave.filter(|_| matches!(answer, Some(Ok(_)))), phase);
+
+        // The notices of a leave precede its answer, and must already count as planned.
+        let is_accepted =
+            || out.iter_from(first_action).any(|action| matches!(action, Action::Answer(Ok(_))));
+        self.record_leave(leave.filter(|_| is_accepted()), phase);
+        let result = self.perform_actions(issuer, out, first_action);
         self.release_untaken_shards(out);
         self.submit_queued_register_requests(out);
 
-        let may_change_status = !is_request && !matches!(answer, None | Some(Ok(Answer::Requested(_))));
+        let may_change_status =
+            !is_request && !matches!(result.answer, None | Some(Ok(Answer::Requested(_))));
         let has_given_up_vote = was_giving_up_vote && !self.node.quorum().gives_up_vote();
         if may_change_status || has_given_up_vote || self.node.phase() != phase {
             self.on_status_change();
@@ -341,18 +356,18 @@ impl Driver {
             self.report_warning_changes();
             self.list_schedules_if_due(out);
         }
-        answer
+        result
     }
 
-    fn perform_actions(&mut self, out: &mut Outbox, first_action: usize) -> Option<Result<Answer, Rejected>> {
-        let mut result = None;
+    fn perform_actions(&mut self, issuer: &mut Issuer, out: &mut Outbox, first_action: usize) -> StepResult {
+        let mut result = StepResult::default();
         let mut reseed = false;
         for action in out.iter_from(first_action) {
             if let Some(simulator) = self.environment.simulator() {
                 simulator.on_action(&action);
             }
             if let (Some(notices), Action::Notify(notice)) = (&mut self.app_notices, &action)
-                && !self.register_callers.awaits(notice)
+                && !self.callers.registers.awaits(notice)
             {
                 notices.push_back(notice.clone().into_owned());
             }
@@ -361,13 +376,13 @@ impl Driver {
                 Action::Send { .. } | Action::WakeAt(_) => {}
                 Action::Reseed => reseed = true,
                 Action::Answer(answer) => {
-                    if let Ok(Answer::Requested(id)) = answer {
-                        self.register_callers.on_accepted(id);
-                    } else if let Ok(Answer::RequestStarted(id)) = answer {
-                        self.request_callers.on_accepted(id);
-                        self.admin_callers.on_accepted(id);
+                    if let Ok(accepted) = answer {
+                        self.callers.on_accepted(accepted, issuer);
                     }
-                    result = Some(answer);
+                    result.answer = Some(answer);
+                }
+                Action::Notify(Notice::RequestTaken(request)) if matches!(issuer, Issuer::ShardTask) => {
+                    result.taken = Some(request);
                 }
                 Action::Notify(Notice::Register { id, result }) => self.on_register_result(id, result),
                 Action::Notify(Notice::Administered { id, result }) => self.on_admin_result(id, result),
@@ -404,12 +419,12 @@ impl Driver {
             self.monitoring.counters.count(&notice);
         }
         self.waiters.on_notice(&notice);
-        self.query_readers.on_notice(&notice);
+        self.subscribers.query_readers.on_notice(&notice);
 
         match &notice {
-            Notice::Departed { acknowledged, .. } => self.departed = Some(*acknowledged),
-            Notice::Member { .. } => self.view_version += 1,
-            Notice::StoreChanged => self.store_version += 1,
+            Notice::Departed { acknowledged, .. } => self.lifecycle.departed = Some(*acknowledged),
+            Notice::Member { .. } => self.subscribers.view_version += 1,
+            Notice::StoreChanged => self.subscribers.store_version += 1,
             Notice::Lock { name, state: LockState::Lost { .. } } => self.on_lock_lost(name),
             Notice::Shard { set, shard, change } => self.shard_users.on_change(set, *shard, *change),
             Notice::Shards { set, state: ShardsState::Closed } => self.shard_users.on_closed(set),
@@ -437,7 +452,7 @@ impl Driver {
     }
 
     fn end_ping(&mut self, ping: PingId, end: PingResult) {
-        if let Some(waiting) = self.pings.get_mut(&ping) {
+        if let Some(waiting) = self.callers.pings.get_mut(&ping) {
             *waiting = Some(end);
         }
     }
@@ -445,14 +460,14 @@ impl Driver {
     /// Takes the datagrams that must be sent from a fresh port. A UDP driver should call this after each
     /// event. Datagrams that are not taken count as lost.
     pub fn take_sends_anew(&mut self) -> Vec<SendAnew> {
-        std::mem::take(&mut self.sends_anew)
+        std::mem::take(&mut self.sends.anew)
     }
 
     /// Takes the destinations to which several datagrams may be sent in one batch. The list is valid for the
     /// datagrams produced since the last call.
     #[cfg_attr(not(feature = "udp"), expect(dead_code, reason = "only the UDP drivers call it"))]
     pub(crate) fn take_batch_receivers(&mut self) -> Vec<SocketAddr> {
-        std::mem::take(&mut self.batch_receivers)
+        std::mem::take(&mut self.sends.batch_receivers)
     }
 
     /// Notifies the application of a non-fatal driver error.
@@ -461,7 +476,7 @@ impl Driver {
     }
 
     fn push(&mut self, notice: DriverNotice) {
-        self.notices_sent += 1;
+        self.subscribers.notices_sent += 1;
         self.monitoring.warnings.record(&notice, || self.clock.now());
         if let Some(reason) = StopReason::of(&notice) {
             self.monitoring.stop_reason = Some(reason);
@@ -475,7 +490,7 @@ impl Driver {
             abandon_reason: self.shard_users.abandon_reason,
         };
         self.log.push(&notice, &self.node, circumstances);
-        self.notices_missed += self.readers.push(notice);
+        self.subscribers.notices_missed += self.subscribers.readers.push(notice);
         self.on_status_change();
     }
 
@@ -490,65 +505,10 @@ impl Driver {
         self.log.take()
     }
 
-    /// Subscribes to all future notices, with a separate queue.
-    pub fn notices(&mut self) -> Notices {
-        self.readers.add(self.notices_max, |_| true)
-    }
-
-    /// Subscribes to future broadcasts on a topic, with a separate queue.
-    pub fn messages(&mut self, topic: String) -> Messages {
-        let is_of_topic = move |notice: &DriverNotice| matches!(notice.node(), Some(Notice::Delivered { topic: actual, .. }) if *actual == topic);
-        Messages::new(self.readers.add(self.notices_max, is_of_topic))
-    }
-
-    /// Subscribes to future responses and completions of this node's queries, with a separate queue.
-    pub fn responses(&mut self) -> Notices {
-        let is_response = |notice: &DriverNotice| {
-            matches!(notice.node(), Some(Notice::Response { .. } | Notice::QueryEnded { .. }))
-        };
-        self.readers.add(self.notices_max, is_response)
-    }
-
-    /// Returns the version of the current view: the number of member changes so far.
-    #[must_use]
-    pub const fn view_version(&self) -> u64 {
-        self.view_version
-    }
-
-    pub(crate) const fn store_version(&self) -> u64 {
-        self.store_version
-    }
-
-    /// Returns the current view. It is built on demand, once per version.
-    pub fn view(&mut self) -> Arc<View> {
-        let cached = self.view.as_ref().filter(|view| view.version() == self.view_version);
-        let view = cached.map_or_else(|| Arc::new(View::of(&self.node, self.view_version)), Arc::clone);
-        self.view = Some(Arc::clone(&view));
-        view
-    }
-
-    /// Returns the current view, unless its version is `seen`.
-    pub fn view_after(&mut self, seen: Option<u64>) -> Option<Arc<View>> {
-        (seen != Some(self.view_version)).then(|| self.view())
-    }
-
-    /// Returns the number of notices emitted so far. A caller that waits for a condition on the node should
-    /// check it again whenever this number increases.
-    #[must_use]
-    pub const fn notices_sent(&self) -> u64 {
-        self.notices_sent
-    }
-
-    /// Returns the number of notices dropped because of slow readers, summed over all readers.
-    #[must_use]
-    pub const fn notices_missed(&self) -> u64 {
-        self.notices_missed
-    }
-
     /// Returns the time of the next tick, or `None` if no tick is scheduled or the node has stopped.
     #[must_use]
     pub fn next_wake(&self) -> Option<Time> {
-        let own = [self.locks_due(), self.register_callers.next_deadline(), self.supervisors.next_check];
+        let own = [self.locks_due(), self.callers.registers.next_deadline(), self.supervisors.next_check];
         let wake = own.into_iter().chain([self.node.next_wake()]).flatten().min();
         if self.is_stopped() { None } else { wake }
     }
@@ -581,50 +541,50 @@ impl Driver {
     /// Returns whether enough members acknowledged the last leave, or `None` if no leave has completed.
     #[must_use]
     pub const fn departed(&self) -> Option<bool> {
-        self.departed
+        self.lifecycle.departed
     }
 
     /// Retains the result of this ping until [`take_ping`](Self::take_ping) is called.
     pub fn await_ping(&mut self, ping: PingId) {
-        self.pings.insert(ping, None);
+        self.callers.pings.insert(ping, None);
     }
 
     /// Returns the round-trip time of a ping. Returns `None` while the ping is in flight, and `Some(None)` if
     /// it got no response.
     #[must_use]
     pub fn ping_end(&self, ping: PingId) -> Option<PingResult> {
-        self.pings.get(&ping).copied().flatten()
+        self.callers.pings.get(&ping).copied().flatten()
     }
 
     /// Forgets the ping, and returns its result like [`ping_end`](Self::ping_end).
     pub fn take_ping(&mut self, ping: PingId) -> Option<PingResult> {
-        self.pings.remove(&ping).flatten()
+        self.callers.pings.remove(&ping).flatten()
     }
 
     /// Returns whether the node no longer accepts events: it was stopped, reached [`Phase::Ended`], or
     /// panicked.
     #[must_use]
     pub const fn is_stopped(&self) -> bool {
-        matches!(self.state, RunState::Stopped)
+        matches!(self.lifecycle.state, RunState::Stopped)
     }
 
     /// Returns whether the node has stopped and its subscriptions have ended.
     #[doc(hidden)]
     #[must_use]
     pub const fn has_ended(&self) -> bool {
-        self.readers.have_ended()
+        self.subscribers.readers.have_ended()
     }
 
     /// Returns whether the node has stopped because it panicked.
     #[must_use]
     pub const fn has_panicked(&self) -> bool {
-        self.has_panicked
+        self.lifecycle.has_panicked
     }
 
     /// Makes the node panic at the next event that `selects` accepts. Only for tests.
     #[doc(hidden)]
     pub fn inject_panic(&mut self, selects: fn(&Event<'_>) -> bool) {
-        self.panics_at = Some(selects);
+        self.lifecycle.panics_at = Some(selects);
     }
 
     /// Issues the delayed disk writes, stops the node, and ends all notice subscriptions.
@@ -639,22 +599,23 @@ impl Driver {
 
     #[cfg(feature = "udp")]
     pub(crate) fn stop_after_leave(&mut self) {
-        if self.state == RunState::Running {
-            self.state = RunState::StopsAfterLeave;
+        if self.lifecycle.state == RunState::Running {
+            self.lifecycle.state = RunState::StopsAfterLeave;
             self.halt_if_finished();
         }
     }
 
     #[cfg(feature = "udp")]
     pub(crate) fn keep_running_after_leave(&mut self) {
-        if self.state == RunState::StopsAfterLeave {
-            self.state = RunState::Running;
+        if self.lifecycle.state == RunState::StopsAfterLeave {
+            self.lifecycle.state = RunState::Running;
         }
     }
 
     fn halt_if_finished(&mut self) {
         let phase = self.node.phase();
-        if phase == Phase::Ended || phase == Phase::Left && self.state == RunState::StopsAfterLeave {
+        if phase == Phase::Ended || phase == Phase::Left && self.lifecycle.state == RunState::StopsAfterLeave
+        {
             self.halt();
         }
     }
@@ -662,7 +623,7 @@ impl Driver {
     /// Halts the node after it has issued its delayed disk writes, and rejected its unsent requests. A node that
     /// has panicked is already halted, so its possibly inconsistent state is never written.
     pub(crate) fn persist_and_halt(&mut self, out: &mut Outbox) {
-        if self.store.is_some() || self.environment.simulator().is_some() || !self.request_callers.is_empty()
+        if self.store.is_some() || self.environment.simulator().is_some() || !self.callers.requests.is_empty()
         {
             self.step(Event::Command(Command::PersistBeforeStop), out);
         }
@@ -671,22 +632,20 @@ impl Driver {
 
     /// Invalidates all fencing tokens, and rejects further events.
     fn halt(&mut self) {
-        self.state = RunState::Stopped;
-        self.register_callers.on_stopped();
-        self.request_callers.on_stopped();
-        self.admin_callers.on_stopped();
+        self.lifecycle.state = RunState::Stopped;
+        self.callers.on_stopped();
         self.has_changed = true;
         self.waiters.wake_all();
-        if !self.defers_end {
+        if !self.lifecycle.defers_end {
             self.end();
         }
     }
 
     /// Ends all subscriptions.
     pub(crate) fn end(&mut self) {
-        self.readers.end();
+        self.subscribers.readers.end();
         self.has_changed = true;
-        self.query_readers = QueryReaders::default();
+        self.subscribers.query_readers = QueryReaders::default();
         self.waiters.wake_all();
     }
 }

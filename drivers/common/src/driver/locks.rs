@@ -52,8 +52,6 @@ pub(super) struct LockUsers {
     stopping: BTreeMap<String, Time>,
     last_user: u64,
     leave: Option<LeaveGrace>,
-    /// Whether the node is handling a leave, whose notices precede its result.
-    pub(super) is_starting_leave: bool,
 }
 
 /// The time that a leave gives the holders of locks to finish their work.
@@ -276,7 +274,7 @@ impl Driver {
 
     /// Returns whether the application has started a leave.
     pub(crate) const fn is_leaving(&self) -> bool {
-        self.lock_users.leave.is_some() || self.lock_users.is_starting_leave
+        self.lock_users.leave.is_some()
     }
 
     /// Returns the time by which the work under a lock must end, if the lock was held when a leave began.

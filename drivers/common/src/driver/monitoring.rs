@@ -52,7 +52,7 @@ impl Driver {
     /// Returns why the node has stopped, or `None` while it runs.
     #[must_use]
     pub fn stop_reason(&self) -> Option<StopReason> {
-        if self.has_panicked {
+        if self.has_panicked() {
             return Some(StopReason::Panicked);
         }
         self.is_stopped().then(|| self.monitoring.stop_reason.clone().unwrap_or(StopReason::Requested))

@@ -36,7 +36,7 @@ impl Driver {
         // A query may be sent only for its side effect, so dropping its reader does not cancel it. Such a
         // query is cancelled only here, when too many queries are open.
         if matches!(answer, Some(Err(Rejected::TooMany { what: Field::Queries, .. })))
-            && let Some(dropped) = self.query_readers.oldest_dropped()
+            && let Some(dropped) = self.subscribers.query_readers.oldest_dropped()
         {
             self.step(Event::Command(Command::CancelQuery(dropped)), out);
             answer = self.step(Event::Command(command), out);
@@ -49,7 +49,7 @@ impl Driver {
         // It is not too late to create the reader, because responses and completion arrive only in later
         // events. Its queue needs no limit, because each member responds only once.
         let (sender, notices) = notices(usize::MAX);
-        self.query_readers.0.push((id, sender));
+        self.subscribers.query_readers.0.push((id, sender));
         Ok(Responses::new(notices, id))
     }
 }

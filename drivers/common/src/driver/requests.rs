@@ -3,47 +3,14 @@
 
 #![cfg_attr(not(feature = "udp"), allow(dead_code, reason = "only the UDP drivers have shard handles"))]
 
-use std::collections::BTreeMap;
-
 use bruit_core::requests::{RequestFailure, RequestId, ShardRequest, TakenRequest};
 use bruit_core::{Answer, Command, Event, Notice, Outbox, Rejected};
 
 use super::Driver;
-use crate::base::oneshot::{Call, ResultSender};
+use super::callers::Issuer;
+use crate::base::oneshot::Call;
 use crate::base::waiters::Topic;
 use crate::error::RequestError;
-
-type Caller = ResultSender<Vec<u8>, RequestError>;
-
-#[derive(Debug, Default)]
-pub(super) struct RequestCallers {
-    /// The caller of the command that the node is handling. The id and the result can arrive in that same
-    /// step.
-    awaiting_id: Option<Caller>,
-    in_flight: BTreeMap<RequestId, Caller>,
-    /// Whether the node is handling the take of a task, and what that has found.
-    is_taking: bool,
-    taken: Option<TakenRequest>,
-}
-
-impl RequestCallers {
-    pub(super) fn is_empty(&self) -> bool {
-        self.in_flight.is_empty()
-    }
-
-    pub(super) fn on_accepted(&mut self, id: RequestId) {
-        if let Some(caller) = self.awaiting_id.take() {
-            self.in_flight.insert(id, caller);
-        }
-    }
-
-    /// Fails all requests, because the node handles no further events.
-    pub(super) fn on_stopped(&mut self) {
-        for caller in std::mem::take(&mut self.in_flight).into_values().chain(self.awaiting_id.take()) {
-            caller.send(Err(RequestError::Unknown));
-        }
-    }
-}
 
 /// Returns whether an event concerns only requests, and so cannot change the member's status.
 pub(super) const fn is_request_command(event: &Event<'_>) -> bool {
@@ -71,21 +38,18 @@ impl Driver {
         out: &mut Outbox,
     ) -> (Call<Vec<u8>, RequestError>, Option<RequestId>) {
         let (caller, call) = Call::channel();
-        self.request_callers.awaiting_id = Some(caller);
+        let event = Event::Command(Command::Request(request));
 
-        match self.step(Event::Command(Command::Request(request)), out) {
+        match self.step_for(&mut Issuer::Request(caller), event, out).answer {
             Some(Ok(Answer::RequestStarted(id))) => (call, Some(id)),
-            Some(Err(rejected)) => {
-                self.request_callers.awaiting_id = None;
-                (Call::failed(error_for(RequestFailure::Rejected(rejected))), None)
-            }
+            Some(Err(rejected)) => (Call::failed(error_for(RequestFailure::Rejected(rejected))), None),
             Some(Ok(_)) | None => unreachable!("a request is answered with its id"),
         }
     }
 
     /// Gives up a request whose caller no longer waits.
     pub(crate) fn cancel_request(&mut self, id: RequestId, out: &mut Outbox) {
-        if self.request_callers.in_flight.remove(&id).is_some() {
+        if self.callers.requests.remove(&id).is_some() {
             self.step(Event::Command(Command::CancelRequest(id)), out);
         }
     }
@@ -98,10 +62,8 @@ impl Driver {
         token: u64,
         out: &mut Outbox,
     ) -> Option<TakenRequest> {
-        self.request_callers.is_taking = true;
-        self.step(Event::Command(Command::TakeRequest { set: set.to_owned(), shard, token }), out);
-        self.request_callers.is_taking = false;
-        self.request_callers.taken.take()
+        let take = Command::TakeRequest { set: set.to_owned(), shard, token };
+        self.step_for(&mut Issuer::ShardTask, Event::Command(take), out).taken
     }
 
     /// Consumes a notice about a request of a handle. Returns any other notice, including those that concern the
@@ -117,10 +79,7 @@ impl Driver {
                 self.waiters.wake(&Topic::Cancellation(id));
                 return (!self.shard_users.has_handle(set)).then_some(notice);
             }
-            Notice::RequestTaken(request) if self.request_callers.is_taking => {
-                self.request_callers.taken = Some(request);
-            }
-            Notice::RequestEnded { id, result } => match self.request_callers.in_flight.remove(&id) {
+            Notice::RequestEnded { id, result } => match self.callers.requests.remove(&id) {
                 Some(caller) => {
                     caller.send_and_wake(result.map_err(error_for), |task| self.waiters.wake_tasks([task]));
                 }

@@ -107,7 +107,7 @@ impl<W: WakeUp> Shared<W> {
     pub(crate) fn new(mut driver: Driver, socket: NodeSocket, wake_up: W, weak: Weak<Self>) -> Self {
         let clock = driver.clock();
         let join_interval = driver.node().config().membership.join_interval;
-        driver.defers_end = true;
+        driver.lifecycle.defers_end = true;
 
         Self {
             weak,

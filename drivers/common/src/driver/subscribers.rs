@@ -1,0 +1,87 @@
+//! The subscriptions to notices, and the snapshot of the view.
+
+use std::sync::Arc;
+
+use bruit_core::Notice;
+
+use super::Driver;
+use super::queries::QueryReaders;
+use crate::subscriptions::messages::Messages;
+use crate::subscriptions::notices::{DriverNotice, Notices};
+use crate::subscriptions::readers::Readers;
+use crate::subscriptions::view::View;
+
+#[derive(Debug, Default)]
+pub(super) struct Subscribers {
+    pub(super) readers: Readers,
+    pub(super) query_readers: QueryReaders,
+    /// The capacity of each reader's notice queue.
+    pub(super) notices_max: usize,
+    pub(super) notices_sent: u64,
+    pub(super) notices_missed: u64,
+    /// The number of member changes so far.
+    pub(super) view_version: u64,
+    /// The number of change notices for the member maps so far.
+    pub(super) store_version: u64,
+    /// The cached snapshot of the view, which may be outdated.
+    pub(super) view: Option<Arc<View>>,
+}
+
+impl Driver {
+    /// Subscribes to all future notices, with a separate queue.
+    pub fn notices(&mut self) -> Notices {
+        self.subscribers.readers.add(self.subscribers.notices_max, |_| true)
+    }
+
+    /// Subscribes to future broadcasts on a topic, with a separate queue.
+    pub fn messages(&mut self, topic: String) -> Messages {
+        let is_of_topic = move |notice: &DriverNotice| matches!(notice.node(), Some(Notice::Delivered { topic: actual, .. }) if *actual == topic);
+        Messages::new(self.subscribers.readers.add(self.subscribers.notices_max, is_of_topic))
+    }
+
+    /// Subscribes to future responses and completions of this node's queries, with a separate queue.
+    pub fn responses(&mut self) -> Notices {
+        let is_response = |notice: &DriverNotice| {
+            matches!(notice.node(), Some(Notice::Response { .. } | Notice::QueryEnded { .. }))
+        };
+        self.subscribers.readers.add(self.subscribers.notices_max, is_response)
+    }
+
+    /// Returns the version of the current view: the number of member changes so far.
+    #[must_use]
+    pub const fn view_version(&self) -> u64 {
+        self.subscribers.view_version
+    }
+
+    pub(crate) const fn store_version(&self) -> u64 {
+        self.subscribers.store_version
+    }
+
+    /// Returns the current view. It is built on demand, once per version.
+    pub fn view(&mut self) -> Arc<View> {
+        let cached =
+            self.subscribers.view.as_ref().filter(|view| view.version() == self.subscribers.view_version);
+        let view =
+            cached.map_or_else(|| Arc::new(View::of(&self.node, self.subscribers.view_version)), Arc::clone);
+        self.subscribers.view = Some(Arc::clone(&view));
+        view
+    }
+
+    /// Returns the current view, unless its version is `seen`.
+    pub fn view_after(&mut self, seen: Option<u64>) -> Option<Arc<View>> {
+        (seen != Some(self.subscribers.view_version)).then(|| self.view())
+    }
+
+    /// Returns the number of notices emitted so far. A caller that waits for a condition on the node should
+    /// check it again whenever this number increases.
+    #[must_use]
+    pub const fn notices_sent(&self) -> u64 {
+        self.subscribers.notices_sent
+    }
+
+    /// Returns the number of notices dropped because of slow readers, summed over all readers.
+    #[must_use]
+    pub const fn notices_missed(&self) -> u64 {
+        self.subscribers.notices_missed
+    }
+}
