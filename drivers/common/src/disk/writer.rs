@@ -18,10 +18,8 @@ use crate::base::trouble::Trouble;
 use crate::disk::state::{REGISTER_SLOTS, RegisterWriter, StateDir, StateError, WrittenFiles};
 use queue::{Job, PendingWrites, Queue};
 
-mod queue;
+pub(crate) mod queue;
 
-/// The interval between checks for deleted files.
-const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The serial number that marks a write as the driver's own. The node is not told when such a write
 /// completes.
 const INTERNAL_SERIAL: u64 = 0;
@@ -70,10 +68,10 @@ impl Lane {
 }
 
 #[derive(Debug, Default)]
-struct Queues([Queue; 2]);
+struct Queues([Arc<Queue>; 2]);
 
 impl Queues {
-    const fn of(&self, lane: Lane) -> &Queue {
+    const fn of(&self, lane: Lane) -> &Arc<Queue> {
         &self.0[lane as usize]
     }
 
@@ -103,7 +101,7 @@ struct Writer {
 impl Writer {
     fn run(mut self) {
         loop {
-            let job = self.queues.of(self.lane).next(Instant::now() + FILE_CHECK_INTERVAL);
+            let job = self.queues.of(self.lane).next();
             self.check_files();
 
             match job {
@@ -277,12 +275,8 @@ impl Store {
                 on_result: Arc::clone(&on_result),
             };
 
-            let end = WriterExitGuard(Arc::clone(&store.queues), lane);
-            let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
-                writer.run();
-                drop(end);
-            })?;
-            store.threads.push((lane, thread.thread().id()));
+            let thread = store.queues.of(lane).spawn(name, move |_| writer.run())?;
+            store.threads.push((lane, thread));
         }
         Ok(store)
     }
@@ -313,9 +307,7 @@ impl Store {
             dir.on_votes_saved();
         }
 
-        let queue = self.queues.of(Lane::of(slot));
-        queue.lock().add(slot, serial, bytes.to_vec());
-        queue.changed.notify_one();
+        self.queues.of(Lane::of(slot)).add(slot, serial, bytes.to_vec());
     }
 
     /// Waits until the queued writes have completed. Gives up and returns `false` if one write takes longer
@@ -325,8 +317,7 @@ impl Store {
         // Leave the directory to the threads, before they can exit.
         self.dir = None;
         for queue in &self.queues.0 {
-            queue.lock().closed = true;
-            queue.changed.notify_one();
+            queue.close();
         }
 
         // A writer thread must not wait for itself. It runs this code if its callback drops the last handle.
@@ -337,7 +328,7 @@ impl Store {
             return true;
         }
 
-        let unfinished: Vec<Slot> = self.queues.0.iter().flat_map(Queue::unfinished).collect();
+        let unfinished: Vec<Slot> = self.queues.0.iter().flat_map(|queue| queue.unfinished()).collect();
         self.unwritten.lock().slots.extend(unfinished);
         false
     }
@@ -348,17 +339,6 @@ impl Drop for Store {
         if !self.close(STALL_MAX) {
             tracing::warn!(target: "bruit::driver", "{}", Trouble::DiskHung { waited: STALL_MAX });
         }
-    }
-}
-
-/// Signals the exit of a writer thread when dropped, even after a panic.
-struct WriterExitGuard(Arc<Queues>, Lane);
-
-impl Drop for WriterExitGuard {
-    fn drop(&mut self) {
-        let queue = self.0.of(self.1);
-        queue.lock().has_ended = true;
-        queue.changed.notify_all();
     }
 }
 

@@ -117,7 +117,7 @@ impl Backend for HostBackend<'_> {
     }
 
     fn write(&mut self, file: String, bytes: Vec<u8>) {
-        match &self.resources.files {
+        match &mut self.resources.files {
             Some(files) => files.write(file, bytes),
             // The application would otherwise wait for `written` forever.
             None => self.failure = Some(StopReason::NoStateDir(file)),

@@ -1,153 +1,145 @@
 //! The application's files: their durable contents, and the thread that writes them.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::thread;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bruit_core::Backoff;
 
 use super::outlet::Outlet;
 use crate::base::trouble::Trouble;
 use crate::disk::state::{StateDir, StateError};
 use crate::disk::writer::STALL_MAX;
+use crate::disk::writer::queue::{FileId, Job, OVERTAKES_MAX, Queue};
 use crate::error::StartError;
 
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
+
+/// The application's files are all equal, so their writes and retries run in the order in which they are queued.
+impl FileId for String {
+    fn overtakes_max(&self) -> u64 {
+        OVERTAKES_MAX
+    }
+
+    fn rank(&self, arrival: u64) -> u64 {
+        arrival
+    }
+
+    /// The whole thread backs off instead, so that a full disk costs one attempt, however many files wait.
+    fn backoff(&self) -> Backoff {
+        Backoff::new(Duration::ZERO, Duration::ZERO)
+    }
+}
+
+#[derive(Debug, Default)]
+struct File {
+    durable: Option<Vec<u8>>,
+    /// The number of the application's writes.
+    requested: u64,
+    /// How many of those are durable, or replaced by a durable one.
+    completed: u64,
+}
 
 #[derive(Debug)]
-struct Write {
-    file: String,
+struct Written {
+    name: String,
+    serial: u64,
     bytes: Vec<u8>,
-    /// The number of the application's writes that this one completes.
-    count: u64,
 }
 
-#[derive(Debug, Default)]
-struct State {
-    /// At most one write for each file, so that a slow disk cannot make the queue grow.
-    pending: VecDeque<Write>,
-    results: VecDeque<Result<Write, StateError>>,
-    is_closed: bool,
-    has_exited: bool,
-}
+#[derive(Clone, Debug, Default)]
+struct Results(Arc<Mutex<VecDeque<Result<Written, StateError>>>>);
 
-#[derive(Debug, Default)]
-struct Queue {
-    state: Mutex<State>,
-    changed: Condvar,
+impl Results {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<Result<Written, StateError>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// The files of one application. Dropping this value waits for the pending writes.
 #[derive(Debug)]
 pub(super) struct Files {
-    durable: BTreeMap<String, Vec<u8>>,
-    queue: Arc<Queue>,
+    by_name: BTreeMap<String, File>,
+    queue: Arc<Queue<String>>,
+    results: Results,
 }
 
 impl Files {
     pub(super) fn open(dir: Arc<StateDir>, outlet: Arc<Outlet>) -> Result<Self, StartError> {
-        let durable = dir.read_app_files()?;
+        let stored = |(name, bytes)| (name, File { durable: Some(bytes), ..File::default() });
+        let by_name = dir.read_app_files()?.into_iter().map(stored).collect();
         let queue = Arc::new(Queue::default());
+        let results = Results::default();
 
-        let writer = Arc::clone(&queue);
-        let run = move || {
-            writer.write_until_closed(&dir, &outlet);
-            // Release the directory first, because the node's own writer must be its last user.
-            drop(dir);
-            writer.lock().has_exited = true;
-            writer.changed.notify_all();
-        };
-        let spawned = thread::Builder::new().name("bruit-app-files".to_owned()).spawn(run);
-        spawned.map_err(|source| StartError::system("start a thread", source))?;
-        Ok(Self { durable, queue })
+        // The thread releases the directory before it ends, so the node's own writer is the last user.
+        let sink = results.clone();
+        queue
+            .spawn("bruit-app-files", move |queue| write_until_closed(queue, &dir, &sink, &outlet))
+            .map_err(|source| StartError::system("start a thread", source))?;
+        Ok(Self { by_name, queue, results })
     }
 
-    pub(super) fn read(&self, file: &str) -> Option<&[u8]> {
-        self.durable.get(file).map(Vec::as_slice)
+    pub(super) fn read(&self, name: &str) -> Option<&[u8]> {
+        self.by_name.get(name)?.durable.as_deref()
     }
 
-    pub(super) fn write(&self, file: String, bytes: Vec<u8>) {
-        let mut state = self.queue.lock();
-        if let Some(earlier) = state.pending.iter_mut().find(|write| write.file == file) {
-            earlier.bytes = bytes;
-            earlier.count += 1;
-        } else {
-            state.pending.push_back(Write { file, bytes, count: 1 });
-        }
-        self.queue.changed.notify_all();
+    pub(super) fn write(&mut self, name: String, bytes: Vec<u8>) {
+        let file = self.by_name.entry(name.clone()).or_default();
+        file.requested += 1;
+        self.queue.add(name, file.requested, bytes);
     }
 
     pub(super) fn has_results(&self) -> bool {
-        !self.queue.lock().results.is_empty()
+        !self.results.lock().is_empty()
     }
 
     /// Takes the oldest result. A success has the file's name, and the number of writes that it completes.
     pub(super) fn take_result(&mut self) -> Option<Result<(String, u64), StateError>> {
-        let result = self.queue.lock().results.pop_front()?;
-        Some(result.map(|Write { file, bytes, count }| {
-            self.durable.insert(file.clone(), bytes);
-            (file, count)
+        let result = self.results.lock().pop_front()?;
+        Some(result.map(|Written { name, serial, bytes }| {
+            let file = self.by_name.entry(name.clone()).or_default();
+            let count = serial - file.completed;
+            file.completed = serial;
+            file.durable = Some(bytes);
+            (name, count)
         }))
     }
 }
 
 impl Drop for Files {
     fn drop(&mut self) {
-        let mut state = self.queue.lock();
-        state.is_closed = true;
-        self.queue.changed.notify_all();
+        self.queue.close();
+        let has_ended = self.queue.wait_for_end(STALL_MAX);
 
-        let waited = self.queue.changed.wait_timeout_while(state, STALL_MAX, |state| !state.has_exited);
-        let (state, _) = waited.unwrap_or_else(PoisonError::into_inner);
-        for error in state.results.iter().filter_map(|result| result.as_ref().err()) {
+        for error in self.results.lock().iter().filter_map(|result| result.as_ref().err()) {
             tracing::warn!(target: "bruit::driver", "{error}");
         }
-        if !state.has_exited {
+        if !has_ended {
             tracing::warn!(target: "bruit::driver", "{}", Trouble::DiskHung { waited: STALL_MAX });
         }
     }
 }
 
-impl Queue {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+fn write_until_closed(queue: &Queue<String>, dir: &StateDir, results: &Results, outlet: &Outlet) {
+    let mut delay = Duration::ZERO;
+    loop {
+        let (name, serial, bytes) = match queue.next() {
+            Job::Write(name, serial, bytes) => (name, serial, bytes),
+            Job::CheckFiles => continue,
+            Job::Exit => return,
+        };
 
-    fn write_until_closed(&self, dir: &StateDir, outlet: &Outlet) {
-        let mut backoff = BACKOFF_MIN;
-        while let Some(write) = self.next_write() {
-            match dir.write_app_file(&write.file, &write.bytes) {
-                Ok(()) => {
-                    backoff = BACKOFF_MIN;
-                    self.lock().results.push_back(Ok(write));
-                    outlet.wake();
-                }
-                Err(error) => {
-                    self.lock().on_failed(write, error);
-                    outlet.wake();
-                    drop(self.changed.wait_timeout_while(self.lock(), backoff, |state| !state.is_closed));
-                    backoff = (backoff * 2).min(BACKOFF_MAX);
-                }
-            }
+        if let Err(error) = dir.write_app_file(&name, &bytes) {
+            queue.lock().requeue(name, serial, bytes, Instant::now());
+            results.lock().push_back(Err(error));
+            delay = RETRY_DELAY.after(delay);
+        } else {
+            queue.lock().failed.remove(&name);
+            results.lock().push_back(Ok(Written { name, serial, bytes }));
+            delay = Duration::ZERO;
         }
-    }
 
-    /// Waits for a write. Returns `None` once the queue is closed and empty.
-    fn next_write(&self) -> Option<Write> {
-        let waited =
-            self.changed.wait_while(self.lock(), |state| state.pending.is_empty() && !state.is_closed);
-        waited.unwrap_or_else(PoisonError::into_inner).pending.pop_front()
-    }
-}
-
-impl State {
-    /// Queues a failed write again, unless a later one replaces it or the host is stopping.
-    fn on_failed(&mut self, write: Write, error: StateError) {
-        self.results.push_back(Err(error));
-        if let Some(later) = self.pending.iter_mut().find(|later| later.file == write.file) {
-            later.count += write.count;
-        } else if !self.is_closed {
-            self.pending.push_back(write);
-        }
+        outlet.wake();
+        queue.pause(delay);
     }
 }
