@@ -29,6 +29,7 @@ mod sources;
 
 use bruit_driver::options::preset_register_timeout;
 use bruit_driver::overlay;
+use bruit_udp::core::ConfigError;
 use bruit_udp::core::{BroadcastConfig, Config, ExtendedConfig};
 use clap::ValueEnum as _;
 use toml::{Table, Value};
@@ -66,7 +67,8 @@ pub(crate) fn load(
 
     config.validate().and_then(|()| extended.validate(&config)).map_err(|error| {
         let text = error.to_string();
-        let is_option = from_option.is_some() && text.starts_with("cluster ");
+        let is_option =
+            from_option.is_some() && matches!(error, ConfigError::Length { field: "cluster", .. });
         Failure::Usage(if is_option { format!("--{text}") } else { with_location(&text) })
     })?;
     Ok((config, extended))

@@ -19,6 +19,8 @@ use crate::base::paths::ignore_disconnect;
 use crate::protocol::refusal::Code;
 use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Reply, Request, Response};
 
+/// The exit code of a request that may have taken effect.
+pub(crate) const EXIT_OUTCOME_UNKNOWN: u8 = 5;
 /// How long to wait for a response, beyond the time that the agent needs to execute the request.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -92,12 +94,14 @@ pub(crate) struct Agent<'a> {
 impl<'a> Agent<'a> {
     /// Sends a request.
     pub(crate) fn send(stream: &'a UnixStream, request: &Request) -> Result<Self, Failure> {
-        // An agent before 0.1.6 refuses to send notes, and still serves the request.
         let has_notes = is_administrative(request);
         if has_notes {
-            match Self::send(stream, &Request::EnableNotes {})?.reply(Some(RESPONSE_TIMEOUT)) {
-                Err(Failure::Refused(text)) if text.starts_with("cannot read") => {}
-                result => drop(result?),
+            // An older agent refuses to send codes or notes, and still serves the request.
+            for opt_in in [Request::Hello {}, Request::EnableNotes {}] {
+                let response = Self::send(stream, &opt_in)?.response(Some(RESPONSE_TIMEOUT))?;
+                if response.code != Code::InvalidRequest {
+                    response.into_reply()?;
+                }
             }
         }
 
@@ -128,13 +132,19 @@ impl<'a> Agent<'a> {
         Ok(line)
     }
 
-    /// Waits like [`Self::response_line`], and turns a refusal into a failure.
-    pub(crate) fn reply(&mut self, within: Option<Duration>) -> Result<Reply, Failure> {
-        match serde_json::from_str(&self.response_line(within)?) {
-            Ok(Response::Ok(reply)) => Ok(reply),
-            Ok(Response::Refused(refusal)) => Err(Failure::Refused(refusal.text)),
-            Err(error) => Err(Failure::Refused(format!("cannot read the agent's response ({error})"))),
+    /// Waits like [`Self::response_line`], and gives a refusal its code even if the agent sends none.
+    pub(crate) fn response(&mut self, within: Option<Duration>) -> Result<CodedResponse, Failure> {
+        let mut response: CodedResponse = serde_json::from_str(&self.response_line(within)?)
+            .map_err(|error| Failure::Refused(format!("cannot read the agent's response ({error})")))?;
+        if response.code == Code::Failed {
+            response.code = Code::from_text(&response.refused);
         }
+        Ok(response)
+    }
+
+    /// Waits like [`Self::response`], and turns a refusal into a failure.
+    pub(crate) fn reply(&mut self, within: Option<Duration>) -> Result<Reply, Failure> {
+        self.response(within)?.into_reply()
     }
 }
 
@@ -152,7 +162,7 @@ const fn is_administrative(request: &Request) -> bool {
     )
 }
 
-/// A response on a connection that has sent `hello`.
+/// A response. The agent adds the code only on a connection that has sent `hello`.
 #[derive(Debug, Deserialize)]
 pub(crate) struct CodedResponse {
     pub(crate) ok: Option<Reply>,
@@ -163,6 +173,19 @@ pub(crate) struct CodedResponse {
 }
 
 impl CodedResponse {
+    pub(crate) fn into_reply(self) -> Result<Reply, Failure> {
+        match self.ok {
+            Some(reply) => Ok(reply),
+            None if self.code == Code::OutcomeUnknown => {
+                Err(Failure::Exit(EXIT_OUTCOME_UNKNOWN, self.refused))
+            }
+            None if self.refused.is_empty() => {
+                Err(Failure::Refused("cannot read the agent's response".to_owned()))
+            }
+            None => Err(Failure::Refused(self.refused)),
+        }
+    }
+
     /// Prints a refusal as JSON, because several codes share one exit code.
     pub(crate) fn print_refusal(&self) {
         if self.ok.is_none() {

@@ -13,12 +13,13 @@ use crate::base::label::{escaped_lines, key_count, quoted};
 use crate::base::output::{print, print_bytes, print_raw, warn};
 use crate::cli::KvCommand;
 use crate::client::backup::{Backup, batches};
-use crate::client::connection::{Agent, CodedResponse, RESPONSE_TIMEOUT, connect};
+use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
 use crate::client::follow;
 use crate::client::quota::{Quota, Target};
 use crate::client::text::text;
 use crate::client::writes::{delete_write, put_write};
 use crate::protocol::maps::{KvView, WriteView};
+use crate::protocol::refusal::Unsupported;
 use crate::protocol::{INITIAL_SYNC_TIMEOUT, Reply, Request};
 
 /// The largest `store.quota_bytes`.
@@ -101,16 +102,15 @@ fn connect_with_codes(control: Option<PathBuf>) -> Result<Option<UnixStream>, Fa
 
 /// Waits for the reply, and prints a refusal as JSON.
 fn coded_reply(agent: &mut Agent<'_>) -> Result<Reply, Failure> {
-    let line = agent.response_line(Some(INITIAL_SYNC_TIMEOUT + RESPONSE_TIMEOUT))?;
-    let response: CodedResponse = serde_json::from_str(&line).map_err(|_| unexpected_reply())?;
+    let response = agent.response(Some(INITIAL_SYNC_TIMEOUT + RESPONSE_TIMEOUT))?;
     response.print_refusal();
-    response.ok.ok_or(Failure::Refused(response.refused))
+    response.into_reply()
 }
 
 /// Waits for the reply, and explains the refusal of an older agent that has no KV store.
 fn reply(agent: &mut Agent<'_>) -> Result<Reply, Failure> {
     agent.reply(Some(INITIAL_SYNC_TIMEOUT + RESPONSE_TIMEOUT)).map_err(|failure| match &failure {
-        Failure::Refused(reason) if reason.starts_with("cannot read the request: unknown variant") => {
+        Failure::Refused(reason) if Unsupported::from_text(reason) == Some(Unsupported::Request) => {
             Failure::Refused(
                 "the agent runs an older version that does not support the KV store; upgrade it".to_owned(),
             )

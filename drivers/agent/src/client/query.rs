@@ -15,6 +15,7 @@ use crate::cli::{AnswerArgs, QueryArgs};
 use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
 use crate::client::follow::{exit_on_signals, payload, show};
 use crate::protocol::queries::{IncomingQueryView, QueryView, ReplyView, ResponseView, failed};
+use crate::protocol::refusal::Unsupported;
 use crate::protocol::{Reply, Request};
 
 /// Sends a query, and prints the responses as they arrive. Missing responses are listed on standard error.
@@ -128,7 +129,7 @@ fn run_handler(
 /// Replaces an older agent's parse error with a message that names the unsupported feature.
 pub(crate) fn explain_unsupported(failure: Failure, feature: &str) -> Failure {
     if let Failure::Refused(reason) = &failure
-        && reason.starts_with("cannot read the request: unknown ")
+        && Unsupported::from_text(reason).is_some()
     {
         return Failure::Refused(format!(
             "the agent runs an older version that does not support {feature}; upgrade it"

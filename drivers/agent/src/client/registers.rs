@@ -23,7 +23,6 @@ use crate::client::writes::{expected_version, payload};
 use crate::protocol::maps::WriteView;
 use crate::protocol::registers::{FenceView, RecoverySource, RegisterView};
 use crate::protocol::{Reply, Request};
-pub(crate) use session::EXIT_OUTCOME_UNKNOWN;
 pub(super) use session::{EXIT_UNAVAILABLE, Session};
 
 /// Sends a register request to the agent.

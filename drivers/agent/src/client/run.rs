@@ -100,7 +100,7 @@ fn execute(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Res
         return follow::report(&mut agent, *within, json);
     }
 
-    let mut reply = agent.reply(Some(processing_time + RESPONSE_TIMEOUT)).map_err(with_outcome_code)?;
+    let mut reply = agent.reply(Some(processing_time + RESPONSE_TIMEOUT))?;
     if let (Reply::Keyring(keys), ClientCommand::Keyring { subcommand: None }) = (&reply, command) {
         return keyring(keys, &stream, json);
     }
@@ -160,17 +160,6 @@ fn warn_unless_agent_rehearses(stream: &UnixStream) {
     if let Ok(Reply::Hello { protocol: ..FIRST_REVISION, .. }) = hello {
         warn("not rehearsed: the agent predates 0.1.7, and such voters judge only by what they last heard");
     }
-}
-
-/// Gives an unknown outcome its own exit code. The message shows it, because an agent of an earlier release sends
-/// no error codes.
-fn with_outcome_code(failure: Failure) -> Failure {
-    if let Failure::Refused(text) = &failure
-        && text.starts_with("outcome unknown")
-    {
-        return Failure::Exit(registers::EXIT_OUTCOME_UNKNOWN, text.clone());
-    }
-    failure
 }
 
 /// Prints the encryption keys, and the senders that use unknown keys.

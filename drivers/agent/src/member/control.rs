@@ -173,9 +173,7 @@ impl<H: Handler> Server<H> {
                     break;
                 }
                 Ok(request) => self.handler.handle(request, &caller),
-                Err(error) => {
-                    Response::Refused(Refusal::invalid(format!("cannot read the request: {error}")))
-                }
+                Err(error) => Response::Refused(Refusal::unreadable(&error)),
             };
 
             let result = caller.send(&response);

@@ -5,6 +5,34 @@ use std::io;
 use bruit_udp::core::Rejected;
 use serde::{Deserialize, Serialize};
 
+// Released agents send these words on connections without codes, and released clients search for them. They
+// must therefore never change.
+
+/// Starts the refusal of a request that the agent cannot parse.
+const UNREADABLE: &str = "cannot read the request: ";
+/// Starts the refusal of a command that may have taken effect.
+const OUTCOME_UNKNOWN: &str = "outcome unknown";
+/// Occurs in the refusal of a lock whose TTL is out of range.
+pub(crate) const INVALID_TTL: &str = "the lock TTL is";
+
+/// The part of a request that an older agent does not know. Its code does not tell this from other mistakes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unsupported<'a> {
+    Request,
+    Field(&'a str),
+}
+
+impl<'a> Unsupported<'a> {
+    pub(crate) fn from_text(text: &'a str) -> Option<Self> {
+        let mut parts = text.strip_prefix(UNREADABLE)?.split('`');
+        match parts.next()? {
+            "unknown variant " => Some(Self::Request),
+            "unknown field " => parts.next().map(Self::Field),
+            _ => None,
+        }
+    }
+}
+
 /// The class of a refusal. The names are stable, and `docs/control-protocol.md` defines them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -28,6 +56,17 @@ pub(crate) enum Code {
 }
 
 impl Code {
+    /// Classifies a refusal that has arrived without a code.
+    pub(crate) fn from_text(text: &str) -> Self {
+        if text.starts_with(UNREADABLE) {
+            Self::InvalidRequest
+        } else if text.starts_with(OUTCOME_UNKNOWN) {
+            Self::OutcomeUnknown
+        } else {
+            Self::Failed
+        }
+    }
+
     /// Classifies a command that the node has rejected.
     #[expect(clippy::wildcard_enum_match_arm, reason = "no stable request causes the other rejections")]
     pub(crate) const fn of(rejected: &Rejected) -> Self {
@@ -70,6 +109,10 @@ impl Refusal {
         Self::new(Code::InvalidRequest, text)
     }
 
+    pub(crate) fn unreadable(error: &serde_json::Error) -> Self {
+        Self::invalid(format!("{UNREADABLE}{error}"))
+    }
+
     /// Refuses a request on a connection that is dedicated to a lock or a subscription.
     pub(crate) fn connection_busy(purpose: &str) -> Self {
         let text = format!("connection busy: it serves {purpose}; send other requests on another connection");
@@ -102,4 +145,32 @@ pub(crate) enum RefusalFormat {
     TextOnly,
     /// The message and an error code, for clients that have sent `hello`.
     WithCode,
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use bruit_udp::AdminError;
+
+    use super::*;
+    use crate::protocol::Request;
+
+    #[test]
+    fn refusals_keep_the_words_by_which_released_clients_recognise_them() {
+        assert_eq!(Code::from_text(&AdminError::Unknown.to_string()), Code::OutcomeUnknown);
+
+        let ttl = Rejected::LockTtl { ttl: Duration::ZERO, min: Duration::MAX, max: Duration::MAX };
+        assert!(ttl.to_string().contains(INVALID_TTL));
+
+        for (line, expected) in [
+            (r#"{"do":"later"}"#, Some(Unsupported::Request)),
+            (r#"{"do":"lock","later":1}"#, Some(Unsupported::Field("later"))),
+            ("{", None),
+        ] {
+            let refusal = Refusal::unreadable(&serde_json::from_str::<Request>(line).expect_err(line));
+            assert_eq!(Code::from_text(&refusal.text), refusal.code);
+            assert_eq!(Unsupported::from_text(&refusal.text), expected);
+        }
+    }
 }

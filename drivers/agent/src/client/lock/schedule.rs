@@ -32,13 +32,12 @@ use crate::base::label::quoted;
 use crate::base::output::warn;
 use crate::cli::{LockArgs, ScheduleArgs, ScheduleRole};
 use crate::client::schedules::{local_time, unix_seconds};
+use crate::protocol::refusal::INVALID_TTL;
 use holder::Progress;
 
 const RETRY_DELAY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(8));
 const ANNOUNCED_RUNS: usize = 3;
-/// How every release refuses a TTL outside its range. The connection of a lock carries no error codes.
-const INVALID_TTL: &str = "the lock TTL is";
-/// The exit code of the internal `bruit lock` after that refusal, which no retry can overcome.
+/// The exit code of the internal `bruit lock` if its TTL is refused, which no retry can overcome.
 const EXIT_INVALID_TTL: u8 = 78;
 
 pub(crate) fn run(args: &ScheduleArgs, control: Option<PathBuf>) -> Result<(), Failure> {

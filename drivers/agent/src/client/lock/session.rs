@@ -21,6 +21,7 @@ use crate::client::connection::{Agent, connect, send};
 use crate::client::query::explain_unsupported;
 use crate::protocol::locks::{LockRequest, LockedView};
 use crate::protocol::refusal::Refusal;
+use crate::protocol::refusal::Unsupported;
 use crate::protocol::{Reply, Request, Response};
 
 /// How long to wait for the agent to confirm a lock release or the registration of a process group.
@@ -34,8 +35,13 @@ const TRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The agent counts as unresponsive if it has not confirmed the lock for this long. The threshold is capped
 /// at `ends_ms`, the time from the loss of the lock until the job is killed.
 const SILENCE_THRESHOLD: Duration = Duration::from_millis(1_500);
-/// The start of the refusal from an agent that does not know a field of the request.
-const UNKNOWN_FIELD: &str = "cannot read the request: unknown field";
+
+/// Returns the field of the request that the agent has refused because it does not know it.
+fn unknown_field(result: &Result<Session, Failure>) -> Option<&str> {
+    let Err(Failure::Refused(text)) = result else { return None };
+    let Unsupported::Field(field) = Unsupported::from_text(text)? else { return None };
+    Some(field)
+}
 
 /// A held lock.
 #[derive(Debug)]
@@ -79,14 +85,12 @@ impl Session {
         let without_standby = LockRequest { standby: false, ..request };
         let request = LockRequest { stops_on_close: false, ..without_standby.clone() };
         for (field, fallback) in [("standby", &without_standby), ("stops_on_close", &request)] {
-            let refusal = format!("{UNKNOWN_FIELD} `{field}`");
-            if matches!(&result, Err(Failure::Refused(text)) if text.starts_with(&refusal)) {
+            if unknown_field(&result) == Some(field) {
                 result = Self::request(fallback, state.clone());
             }
         }
-        match result {
-            Err(Failure::Refused(text)) if text.starts_with(UNKNOWN_FIELD) => {}
-            result => return result.map_err(|failure| explain_unsupported(failure, "locks")),
+        if unknown_field(&result).is_none() {
+            return result.map_err(|failure| explain_unsupported(failure, "locks"));
         }
 
         // The agent does not know one of the optional fields, so fall back to the protocol of release 0.1.1.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::base::failure::Failure;
-use crate::client::connection::{Agent, CodedResponse, RESPONSE_TIMEOUT, connect};
+use crate::client::connection::{Agent, CodedResponse, EXIT_OUTCOME_UNKNOWN, RESPONSE_TIMEOUT, connect};
 use crate::client::kv::unexpected_reply;
 use crate::protocol::refusal::Code;
 use crate::protocol::registers::FenceView;
@@ -13,8 +13,6 @@ use crate::protocol::{Reply, Request};
 
 /// The exit code of a request that has timed out, and never takes effect.
 pub(crate) const EXIT_UNAVAILABLE: u8 = 4;
-/// The exit code of a request that may have taken effect.
-pub(crate) const EXIT_OUTCOME_UNKNOWN: u8 = 5;
 
 /// The additional time for a request that transfers the whole table. 4 MiB take this long at 56 kbit/s.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(600);
@@ -68,14 +66,10 @@ impl Session {
         });
 
         match response.inspect(inspect) {
-            Ok(CodedResponse { ok: Some(reply), .. }) => Ok(reply),
             Ok(CodedResponse { code: Code::Unavailable, refused, .. }) => {
                 Err(Failure::Exit(EXIT_UNAVAILABLE, refused))
             }
-            Ok(CodedResponse { code: Code::OutcomeUnknown, refused, .. }) => {
-                Err(Failure::Exit(EXIT_OUTCOME_UNKNOWN, refused))
-            }
-            Ok(CodedResponse { refused, .. }) => Err(Failure::Refused(refused)),
+            Ok(response) => response.into_reply(),
             Err(failure) if is_read(request) => Err(failure),
             Err(failure) => Err(Failure::Exit(
                 EXIT_OUTCOME_UNKNOWN,
