@@ -28,10 +28,6 @@
 
 mod rejections;
 mod run;
-#[cfg(all(test, feature = "toml"))]
-mod topology;
-#[cfg(all(test, feature = "toml"))]
-mod validation_tests;
 
 use core::fmt;
 use core::time::Duration;
@@ -363,6 +359,9 @@ impl Scenario {
 
 #[cfg(all(test, feature = "toml"))]
 mod tests {
+    mod topology;
+    mod validation;
+
     use bruit_core::Node;
 
     use super::*;

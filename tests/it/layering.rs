@@ -129,7 +129,7 @@ fn core_and_its_tests_use_no_alias() {
             let code: String = text.lines().filter_map(|line| line.split("//").next()).collect();
 
             let mut aliases = imports(&code, "crate::");
-            aliases.retain(|name| name != "lan" && CORE_LAYERS.iter().all(|(folder, _)| folder != name));
+            aliases.retain(|name| name != "tests" && CORE_LAYERS.iter().all(|(folder, _)| folder != name));
             assert!(aliases.is_empty(), "{} must use the real paths of {aliases:?}", path.display());
         }
     }
@@ -142,7 +142,7 @@ fn driver_and_agent_modules_import_only_lower_ones() {
         [("drivers/common/src/lib.rs", &DRIVER_LAYERS[..]), ("drivers/agent/src/main.rs", &AGENT_LAYERS)]
     {
         let crate_root = source(crate_root);
-        let others = ["packaging", "unsupported"];
+        let others = ["unsupported"];
         let all = code(&crate_root);
         let new = modules(&all).filter(|name| layer(order, name).is_none() && !others.contains(name));
         errors.extend(new.map(|name| format!("{name} is missing from the layer order")));
@@ -293,7 +293,7 @@ fn code(file: &Path) -> String {
     let mut code = String::new();
     let mut lines = text.lines();
     while let Some(line) = lines.next() {
-        if line.trim() != "#[cfg(test)]" {
+        if line.trim() != "#[cfg(test)]" && !line.trim().starts_with("#[cfg(all(test,") {
             code += line.split("//").next().unwrap_or_default();
             code.push('\n');
             continue;

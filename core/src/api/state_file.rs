@@ -140,7 +140,7 @@ impl Boot {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lan::boot;
+    use crate::tests::lan::boot;
 
     #[test]
     fn state_file_with_a_flipped_bit_or_truncation_is_rejected() {

@@ -16,12 +16,8 @@ mod acceptor;
 mod ballot;
 mod health;
 mod longer_leases;
-#[cfg(test)]
-mod model;
 mod proposer;
 mod read;
-#[cfg(test)]
-mod recovery_model;
 mod requests;
 mod saved;
 mod schedule;
@@ -29,13 +25,9 @@ mod start;
 mod stored_lease;
 mod succession;
 mod summary;
-#[cfg(test)]
-mod summary_model;
 mod term;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod timing_model;
 mod voting;
 
 use alloc::boxed::Box;

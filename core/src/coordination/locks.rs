@@ -23,8 +23,6 @@ mod client;
 mod counters;
 mod leader;
 mod leave;
-#[cfg(test)]
-mod model;
 mod pacing;
 mod read;
 mod succession;

@@ -16,8 +16,6 @@
 //! for mutual exclusion.
 
 mod bootstrap;
-#[cfg(test)]
-mod generation_tests;
 mod read;
 mod rosters;
 #[cfg(test)]

@@ -117,7 +117,7 @@ impl Node {
 mod tests {
     use super::*;
     use crate::api::command::Command;
-    use crate::lan::Lan;
+    use crate::tests::lan::Lan;
 
     /// Crashes the given members of a cluster of three, and runs `command` on member `on` once they are Down.
     /// Returns the readiness of member 1.

@@ -149,7 +149,7 @@ impl Capabilities {
 mod tests {
     use super::*;
     use crate::base::id::{Incarnation, NodeId};
-    use crate::lan::addr;
+    use crate::tests::lan::addr;
     use crate::wire::{Record, RecordFields};
 
     const FLAGS: Capabilities = Capabilities(Capabilities::INITIAL.0 & 0xff);

@@ -29,8 +29,6 @@ mod config;
 #[cfg(unix)]
 mod member;
 mod offline;
-#[cfg(test)]
-mod packaging;
 #[cfg(unix)]
 mod protocol;
 #[cfg(unix)]
@@ -131,4 +129,9 @@ fn finish(result: Result<(), Failure>) -> ExitCode {
             ExitCode::from(failure.code())
         }
     }
+}
+
+#[cfg(test)]
+mod tests {
+    mod packaging;
 }

@@ -17,8 +17,6 @@
 //! lin_kv.rs lin_kv/        the clients, checker and report of lin-kv
 //! ```
 
-#[cfg(test)]
-mod fixture;
 mod history;
 pub mod lin_kv;
 mod nemesis;

@@ -188,10 +188,9 @@ fn release_shard(arguments: &mut Arguments<'_>, node: &Node) -> Command {
 }
 
 #[cfg(test)]
-mod app_tests;
-
-#[cfg(test)]
 mod tests {
+    mod apps;
+
     use super::*;
 
     fn decode(bytes: &[u8], node: &Node) -> Option<Command> {

@@ -112,7 +112,7 @@ pub(super) mod fixture {
 
     use bruit_core::{Config, ElectionMode, Event, Node, Time};
 
-    use crate::checks::fixture::{config, join_with_voters, node};
+    use crate::checks::tests::fixture::{config, join_with_voters, node};
 
     pub(in crate::checks) fn lease_config() -> Config {
         let mut config = config();

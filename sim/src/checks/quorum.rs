@@ -30,8 +30,8 @@ use bruit_core::{Command, Event, Node, NodeId, Time, quorum::NodeStatus};
 /// view.
 #[cfg(test)]
 fn voter(id: u64, voters: u64, up: u64) -> Node {
-    let mut node = super::fixture::node(id, 1, super::fixture::config());
-    super::fixture::join_with_voters(&mut node, 1..=voters, Time::ZERO);
+    let mut node = super::tests::fixture::node(id, 1, super::tests::fixture::config());
+    super::tests::fixture::join_with_voters(&mut node, 1..=voters, Time::ZERO);
     for id in (1..=up).map(NodeId).filter(|other| *other != NodeId(id)) {
         node.handle(Event::Command(Command::SetStatus { id, status: NodeStatus::Up }), Time::ZERO);
     }

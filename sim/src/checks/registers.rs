@@ -10,8 +10,6 @@ mod progress;
 mod removals;
 mod results;
 mod silence;
-#[cfg(test)]
-mod test_histories;
 mod traffic;
 
 pub(super) use copies::KeptCopies;
@@ -24,3 +22,8 @@ pub(super) use removals::SafeRemovals;
 pub(super) use results::OneResult;
 pub(super) use silence::RegisterSilence;
 pub(super) use traffic::has_register_messages;
+
+#[cfg(test)]
+mod tests {
+    pub(crate) mod histories;
+}

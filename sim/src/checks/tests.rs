@@ -1,11 +1,13 @@
 //! Tests that every check has a test with a bad history, and a row in `docs/internals/checks.md`.
 
+pub(crate) mod fixture;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use bruit_core::MemberChange::Down;
 
-use super::fixture::Fixture;
+use self::fixture::Fixture;
 use super::{EXEMPTIONS, REPLACED, TABLE};
 use crate::faults::trial::Verdict;
 use crate::scenario::{self, Scenario};

@@ -134,7 +134,7 @@ impl<T: Table> Check<CheckContext<'_>> for Watched<T> {
 mod tests {
     use bruit_core::{Command, Notice, Write};
 
-    use crate::checks::fixture::{Fixture, kv_put};
+    use crate::checks::tests::fixture::{Fixture, kv_put};
 
     #[test]
     fn change_without_a_notice_is_detected() {

@@ -9,12 +9,12 @@ const ACCEPTOR: &str = "core/src/coordination/election/acceptor.rs";
 const PROPOSER: &str = "core/src/coordination/election/proposer.rs";
 
 /// The exhaustive check of the lease.
-const MODEL: By = By::Model("coordination::election::model::two_leases_never_overlap");
+const MODEL: By = By::Model("coordination::election::tests::model::two_leases_never_overlap");
 const TERMS_MODEL: By = By::Model(
-    "coordination::election::model::leases_never_overlap_when_renewals_request_different_durations",
+    "coordination::election::tests::model::leases_never_overlap_when_renewals_request_different_durations",
 );
 const TIMING_MODEL: By = By::Model(
-    "coordination::election::timing_model::new_leader_inherits_a_held_lock_regardless_of_election_timing",
+    "coordination::election::tests::timing_model::new_leader_inherits_a_held_lock_regardless_of_election_timing",
 );
 
 pub(super) const MUTANTS: &[Mutant] = &[

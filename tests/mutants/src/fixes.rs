@@ -156,7 +156,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "if is_behind_others &&",
             "if false && is_behind_others &&",
         )],
-        by: By::Unit("data::broadcast::store_tests::short_write_overtakes_the_queued_broadcasts"),
+        by: By::Unit("data::broadcast::tests::store_payloads::short_write_overtakes_the_queued_broadcasts"),
     },
     Mutant {
         name: "a-stale-round-trip-delays-query-retries",

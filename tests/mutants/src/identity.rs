@@ -5,7 +5,7 @@ use super::{By, IDENTITY, LOCAL, Mutant};
 const ID_CLAIM: &str = "core/src/membership/swim/id_claim.rs";
 
 const MODEL: By = By::Model(
-    "membership::swim::id_claim::identity::model::exactly_one_duplicate_survives_every_interleaving",
+    "membership::swim::id_claim::identity::tests::model::exactly_one_duplicate_survives_every_interleaving",
 );
 
 pub(super) const MUTANTS: &[Mutant] = &[
@@ -24,7 +24,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["A2b"],
         patches: &[(IDENTITY, ".saturating_add(nanos(alone))", ".saturating_add(nanos(alone).min(1))")],
         by: By::Model(
-            "membership::swim::id_claim::identity::model::isolated_process_yields_to_serving_process_in_every_interleaving",
+            "membership::swim::id_claim::identity::tests::model::isolated_process_yields_to_serving_process_in_every_interleaving",
         ),
     },
     Mutant {

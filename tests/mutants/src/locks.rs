@@ -14,22 +14,24 @@ const EXPIRED_LEASE: &str =
     "if self.table.lease != 0 && Some(self.table.lease) != lease && !self.finishes_unlocks(cx.now) {";
 
 /// The exhaustive searches.
-const MODEL: By = By::Model("coordination::locks::model::lock_never_has_two_holders");
-const COUNTS_MODEL: By =
-    By::Model("coordination::locks::model::locks_with_colliding_hashes_stay_exclusive_across_three_leaders");
+const MODEL: By = By::Model("coordination::locks::tests::model::lock_never_has_two_holders");
+const COUNTS_MODEL: By = By::Model(
+    "coordination::locks::tests::model::locks_with_colliding_hashes_stay_exclusive_across_three_leaders",
+);
 const TTL_MODEL: By =
-    By::Model("coordination::locks::model::lock_is_exclusive_with_mixed_ttls_and_legacy_leaders");
+    By::Model("coordination::locks::tests::model::lock_is_exclusive_with_mixed_ttls_and_legacy_leaders");
 const VOTERS_MODEL: By = By::Model(
-    "coordination::election::summary_model::successor_inherits_held_lock_despite_restarts_and_late_requests",
+    "coordination::election::tests::summary_model::successor_inherits_held_lock_despite_restarts_and_late_requests",
 );
 const VERSIONS_MODEL: By = By::Model(
-    "coordination::election::summary_model::held_lock_survives_failover_between_different_software_versions",
+    "coordination::election::tests::summary_model::held_lock_survives_failover_between_different_software_versions",
 );
 const SUCCESSION_MODEL: By = By::Model(
-    "coordination::election::summary_model::final_summary_is_ignored_if_another_lease_lay_in_between",
+    "coordination::election::tests::summary_model::final_summary_is_ignored_if_another_lease_lay_in_between",
 );
-const FINAL_COUNTS_MODEL: By =
-    By::Model("coordination::locks::model::locks_stay_exclusive_with_final_summaries_and_repeated_grants");
+const FINAL_COUNTS_MODEL: By = By::Model(
+    "coordination::locks::tests::model::locks_stay_exclusive_with_final_summaries_and_repeated_grants",
+);
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {

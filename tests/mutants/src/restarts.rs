@@ -1,4 +1,4 @@
-//! Mutants of the rules that shorten the waits after a start. Each is a flaw of `core/src/coordination/election/recovery_model.rs`.
+//! Mutants of the rules that shorten the waits after a start. Each is a flaw of `core/src/coordination/election/tests/recovery_model.rs`.
 
 use super::{By, Mutant};
 

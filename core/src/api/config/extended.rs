@@ -171,8 +171,8 @@ impl ExtendedElectionConfig {
 mod tests {
     use super::*;
     use crate::base::time::Time;
-    use crate::lan::boot;
     use crate::node::Node;
+    use crate::tests::lan::boot;
 
     #[test]
     fn lease_term_outside_its_allowed_range_is_rejected() {

@@ -1,8 +1,12 @@
 //! Election tests with a few nodes on a lossless network.
 
 mod lost_voters;
+mod model;
 mod procedures;
+mod recovery_model;
 mod slow;
+mod summary_model;
+mod timing_model;
 
 use std::vec::Vec;
 
@@ -15,8 +19,8 @@ use crate::api::config::{Config, ElectionMode};
 use crate::api::error::Rejected;
 use crate::api::event::Event;
 use crate::base::id::{NodeId, Slot};
-use crate::lan::{Lan, boot, with_ctx};
 use crate::membership::quorum::{Roster, RosterChange, Seat};
+use crate::tests::lan::{Lan, boot, with_ctx};
 use crate::transport::context::Ctx;
 use crate::wire::Kind;
 

@@ -1,5 +1,6 @@
 //! Lock tests with a few nodes on a lossless network.
 
+mod model;
 mod restarts;
 mod succession;
 mod waits;
@@ -19,9 +20,9 @@ use crate::api::event::Event;
 use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
-use crate::lan::{Lan, addr, boot};
 use crate::membership::quorum::{Roster, RosterChange, Seat};
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{Kind, LockEntry, LockOp, LockSummary};
 
 fn lease_config() -> Config {

@@ -24,9 +24,9 @@ use crate::api::action::Notice;
 use crate::api::command::{Answer, Command};
 use crate::api::config::{Config, ElectionMode};
 use crate::base::id::{NodeId, Slot, Version};
-use crate::lan::{Lan, addr};
 use crate::membership::quorum::{Roster, RosterChange, Seat};
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr};
 
 type RegisterResult = Result<RegisterResponse, RegisterError>;
 

@@ -3,6 +3,7 @@
 mod abandoned;
 mod limits;
 mod mixed_lengths;
+mod model;
 mod releases;
 mod responses;
 
@@ -20,9 +21,9 @@ use crate::api::event::Event;
 use crate::base::id::NodeId;
 use crate::base::limits::{QUERY_TIME_MAX, REQUEST_BYTES_MAX};
 use crate::coordination::shards::{ShardChange, ShardSet};
-use crate::lan::{Lan, addr, boot};
 use crate::membership::quorum::Voters;
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 
 const SET: &str = "orders";

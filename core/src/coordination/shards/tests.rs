@@ -12,9 +12,9 @@ use crate::api::command::{Command, Write};
 use crate::api::config::{Config, ElectionMode};
 use crate::api::error::{Field, Rejected};
 use crate::base::id::NodeId;
-use crate::lan::{Lan, addr, boot};
 use crate::membership::quorum::Voters;
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 
 const SET: &str = "orders";

@@ -2,10 +2,12 @@
 
 mod evictions;
 mod floods;
+mod limits;
 mod polls;
 mod receipts;
 mod rounds;
 mod snapshots;
+mod store_payloads;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -22,8 +24,8 @@ use crate::api::error::{Field, Rejected};
 use crate::api::event::Event;
 use crate::base::id::{NodeId, Slot};
 use crate::base::time::Time;
-use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{AckCount, Kind, Progress, describe};
 
 fn presets() -> [BroadcastConfig; 5] {

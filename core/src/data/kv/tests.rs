@@ -20,8 +20,8 @@ use crate::base::id::{Slot, Version};
 use crate::base::key::Key;
 use crate::base::limits::KEY_BYTES_MAX;
 use crate::base::time::Time;
-use crate::lan::{Lan, boot};
 use crate::node::readiness::Readiness;
+use crate::tests::lan::{Lan, boot};
 use crate::wire::{Kind, KvItem, KvState};
 
 /// One second in nanoseconds, which is added to give a restarted member a higher epoch.
@@ -239,10 +239,10 @@ fn adding_a_peer_restarts_the_initial_sync_of_a_lone_member() {
 
     lan.kv(1, [Write::put("k", "custom")]);
     let default = || Command::Kv(Vec::from([Write::put("k", "default").expect(Expect::Nothing)]));
-    lan.command(3, Command::AddPeer(crate::lan::addr(2)));
+    lan.command(3, Command::AddPeer(crate::tests::lan::addr(2)));
     assert_eq!(lan.refused(3, default()), Rejected::Incomplete);
 
-    lan.command(3, Command::AddPeer(crate::lan::addr(1)));
+    lan.command(3, Command::AddPeer(crate::tests::lan::addr(1)));
     lan.run(10_000);
     assert!(lan.nodes[&3].kv().is_complete() && lan.all_have("k", Some("custom")), "{:?}", lan.values("k"));
 }
@@ -266,7 +266,7 @@ fn lone_member_contacted_just_before_timeout_still_syncs() {
         lan.kv(1, [Write::put("k", "custom")]);
         lan.start_with_seeds(3, boot(3, 1), &config(), &[]);
         lan.run(contact);
-        lan.command(1, Command::AddPeer(crate::lan::addr(3)));
+        lan.command(1, Command::AddPeer(crate::tests::lan::addr(3)));
         while !lan.nodes[&3].kv().is_complete() {
             lan.run(1);
         }
@@ -329,7 +329,7 @@ fn initial_sync_with_legacy_peers_waits_for_anti_entropy() {
             .expect("the configuration is valid")
             .without_recent_keys();
         lan.nodes.insert(id, node);
-        lan.command(id, Command::Join { seeds: Vec::from([crate::lan::addr(1)]) });
+        lan.command(id, Command::Join { seeds: Vec::from([crate::tests::lan::addr(1)]) });
     }
 
     lan.run(10_000);
@@ -533,7 +533,7 @@ fn writes_are_relayed_by_members_that_have_no_kv_store() {
             .expect("the configuration is valid")
             .without_kv();
         lan.nodes.insert(id, node);
-        lan.command(id, Command::Join { seeds: Vec::from([crate::lan::addr(1)]) });
+        lan.command(id, Command::Join { seeds: Vec::from([crate::tests::lan::addr(1)]) });
     }
     lan.start(boot(5, 1), &config());
     lan.run(10_000);

@@ -144,6 +144,4 @@ impl Tombstones {
 }
 
 #[cfg(test)]
-mod model;
-#[cfg(test)]
 mod tests;

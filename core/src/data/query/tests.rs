@@ -15,8 +15,8 @@ use crate::api::reply::Reply;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::{QUERIES_MAX, QUERY_BYTES_MAX};
 use crate::base::time::Time;
-use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{self, Header, Kind, Message, Response, ResponseBody, cluster_tag, compose};
 
 mod direct;
@@ -347,7 +347,7 @@ fn incoming_queries_above_the_limits_are_counted_as_refused() {
     let mut queries = super::Queries::new(&boot(1, 1));
     let payload = queries.encode(&Query::new("load", "")).expect("a valid query");
     let mut ignored = |origin: usize, count: usize| {
-        let ((), stats) = crate::lan::with_ctx(lan.now, |cx| {
+        let ((), stats) = crate::tests::lan::with_ctx(lan.now, |cx| {
             for seq in 1..=count as u64 {
                 let id = MessageId { origin: NodeId(10 + origin as u64), epoch: 1, seq };
                 queries.on_broadcast(id, Duration::ZERO, &payload, peers, cx);

@@ -16,7 +16,7 @@ use crate::api::error::{Field, Rejected};
 use crate::api::event::Event;
 use crate::base::id::{MemberState, NodeId, Slot, Version};
 use crate::base::time::Time;
-use crate::lan::{Lan, addr, boot};
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{
     Content, ForwardTask, Header, Item, Kind, Message, Part, Publish, Segment, SegmentWriter, StoreWrite,
     cluster_tag, compose, encode_item,

@@ -1,5 +1,7 @@
 //! Quorum tests with a few nodes on a lossless network.
 
+mod generations;
+
 use core::time::Duration;
 use std::collections::BTreeSet;
 use std::string::{String, ToString};
@@ -14,8 +16,8 @@ use crate::api::config::Config;
 use crate::api::error::{Field, Rejected};
 use crate::base::id::{MemberState, NodeId, Slot};
 use crate::base::time::Time;
-use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use QuorumState::{NotInQuorum, SuspectNotInQuorum, Up};
 
 /// Returns the roster entry for a node of the test network.

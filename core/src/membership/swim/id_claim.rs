@@ -701,7 +701,7 @@ mod tests {
     #[test]
     fn challenge_is_not_relayed_while_too_many_relays_are_pending() {
         let mut relays = ChallengeRelays::default();
-        let requester = crate::lan::addr(2);
+        let requester = crate::tests::lan::addr(2);
         let until = Time::from_secs(1);
         let request = |nonce| ChallengeRelay { id: NodeId(3), nonce, requester, until };
 

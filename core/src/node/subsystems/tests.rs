@@ -14,8 +14,8 @@ use crate::api::config::{BroadcastConfig, Config, Order, PersistSeen};
 use crate::api::event::Event;
 use crate::api::stats::Stats;
 use crate::base::id::{Incarnation, MemberState, MessageId, NodeId, Rank, Slot};
-use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::*;
 
 /// Returns one encoded message of every kind, with contents that are relevant to [`cluster`].

@@ -339,7 +339,7 @@ impl Sync {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lan::{addr, with_ctx};
+    use crate::tests::lan::{addr, with_ctx};
     use crate::transport::reconcile::{Comparison, KV};
 
     /// Returns the exchanges in a minute, if another member sends a differing root each second.

@@ -62,14 +62,14 @@ fn root_that_may_be_replayed_does_not_show_convergence() {
     let has_converged = |peer: Option<Peer>| {
         let table = tree(1..10);
         let mut sync = Sync::new(MEMBERS);
-        crate::lan::with_ctx(Time::ZERO, |cx| {
+        crate::tests::lan::with_ctx(Time::ZERO, |cx| {
             sync.start(cx);
             sync.on_root_hash(&table, NodeId(2), table.root(), || peer, || Duration::ZERO, cx);
         });
         sync.has_converged()
     };
 
-    let peer = Peer { id: NodeId(2), addr: crate::lan::addr(2) };
+    let peer = Peer { id: NodeId(2), addr: crate::tests::lan::addr(2) };
     assert_eq!([None, Some(peer)].map(has_converged), [false, true]);
 }
 
@@ -209,14 +209,14 @@ impl Side {
     }
 
     fn peer(&self) -> Peer {
-        Peer { id: self.id, addr: crate::lan::addr(self.id.0) }
+        Peer { id: self.id, addr: crate::tests::lan::addr(self.id.0) }
     }
 
     /// Runs `call` with a context, and returns the datagrams that it sent.
     fn with(&mut self, now: Time, call: impl FnOnce(&mut Self, &mut Ctx<'_>)) -> Vec<Vec<u8>> {
         let config = Config::lan("test");
         let link = Link::new(0, self.id, Incarnation::first(1), 0, config.mtu);
-        let ((), _, mut out) = crate::lan::with_link(link, &config, now, |cx| call(self, cx));
+        let ((), _, mut out) = crate::tests::lan::with_link(link, &config, now, |cx| call(self, cx));
         out.finish();
 
         let bytes =
@@ -344,7 +344,7 @@ fn single_divergent_member_triggers_exchanges() {
 fn want(side: &mut Side, ids: core::ops::Range<u64>) -> Vec<u8> {
     let ids: Vec<u8> = ids.flat_map(u64::to_le_bytes).collect();
     let mut sent = side.with(Time::ZERO, |_, cx| {
-        let mut datagram = cx.datagram(crate::lan::addr(2), NodeId(2));
+        let mut datagram = cx.datagram(crate::tests::lan::addr(2), NodeId(2));
         assert!(datagram.push(&wire::Want::of(MARKS, u32::MAX, &ids).into()));
         datagram.send_alone();
     });

@@ -159,9 +159,9 @@ pub(super) fn check_responses(history: &History) -> Vec<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixture::HistoryBuilder;
     use super::super::history::{Delta, Total};
     use super::*;
+    use crate::bench::tests::fixture::HistoryBuilder;
 
     #[track_caller]
     fn check(builder: HistoryBuilder, expected: &[Rule]) -> MissingElements {

@@ -127,8 +127,8 @@ pub(super) fn check(history: &History) -> SetFull {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fixture::HistoryBuilder;
     use super::*;
+    use crate::bench::tests::fixture::HistoryBuilder;
 
     #[test]
     fn an_element_has_zero_latency_if_all_later_reads_contain_it() {

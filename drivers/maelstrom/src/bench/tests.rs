@@ -1,5 +1,7 @@
 //! Tests of the bench with small runs.
 
+pub(crate) mod fixture;
+
 use super::*;
 use crate::Workload;
 use crate::preset::Preset;

@@ -154,7 +154,7 @@ mod tests {
 
     use bruit_core::broadcast::History;
 
-    use crate::checks::fixture::{FIRST, Fixture, config, node};
+    use crate::checks::tests::fixture::{FIRST, Fixture, config, node};
 
     /// Returns a duration that exceeds the delivery time limit in clusters of up to four members.
     fn bound() -> Duration {

@@ -251,7 +251,7 @@ mod tests {
     use bruit_core::Notice;
     use bruit_core::broadcast::{Mark, Order, PersistSeen};
 
-    use crate::checks::fixture::{FIRST, Fixture, mark, message};
+    use crate::checks::tests::fixture::{FIRST, Fixture, mark, message};
     use crate::kernel::Memory;
 
     /// Returns a history in which process 0 has sent five messages, and process 1 has delivered `seqs`.

@@ -100,7 +100,7 @@ mod tests {
     use bruit_core::{Broadcast, Command, Rejected, Slot};
 
     use crate::base::Index;
-    use crate::checks::fixture::{FIRST, Fixture, message};
+    use crate::checks::tests::fixture::{FIRST, Fixture, message};
     use crate::kernel::{Happening, Memory};
 
     #[test]

@@ -84,7 +84,7 @@ impl Check<CheckContext<'_>> for Latency {
 mod tests {
     use core::time::Duration;
 
-    use crate::checks::fixture::{FIRST, Fixture};
+    use crate::checks::tests::fixture::{FIRST, Fixture};
 
     fn after_broadcast(elapsed: Duration) -> Fixture {
         let mut history = Fixture::new(3, "CB6");

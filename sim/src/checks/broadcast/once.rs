@@ -37,7 +37,7 @@ mod tests {
 
     use bruit_core::broadcast::PersistSeen;
 
-    use crate::checks::fixture::{FIRST, Fixture, message};
+    use crate::checks::tests::fixture::{FIRST, Fixture, message};
     use crate::kernel::Memory;
 
     fn persisting(persist_seen: PersistSeen) -> Fixture {

@@ -252,7 +252,7 @@ mod tests {
     use bruit_core::{Answer, Command, MessageId, NodeId, Notice, Query, Reply};
 
     use super::reply;
-    use crate::checks::fixture::{FIRST, Fixture, message};
+    use crate::checks::tests::fixture::{FIRST, Fixture, message};
 
     fn open_query() -> Fixture {
         let mut history = Fixture::new(3, "CB12");

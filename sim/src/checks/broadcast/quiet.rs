@@ -53,7 +53,7 @@ mod tests {
 
     use bruit_core::wire::{Content, ForwardTask, Fragment, Publish};
 
-    use crate::checks::fixture::{FIRST, Fixture, datagram, message};
+    use crate::checks::tests::fixture::{FIRST, Fixture, datagram, message};
 
     fn fragment() -> Vec<u8> {
         let content = Content::Piece(Fragment { index: 0, count: 1, bytes: b"a" });

@@ -153,7 +153,7 @@ mod tests {
 
     use crate::Memory;
     use crate::base::Index;
-    use crate::checks::fixture::{FIRST, Fixture};
+    use crate::checks::tests::fixture::{FIRST, Fixture};
     use crate::kernel::Happening;
 
     /// Returns a history in which member 1 of three broadcasts with a report timeout of ten seconds, and

@@ -258,7 +258,7 @@ impl Check<CheckContext<'_>> for Availability {
 mod tests {
     use super::super::fixture::leader;
     use super::*;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     const SECOND: Duration = Duration::from_secs(1);
     const LEADING: Notice<'static> = Notice::Leadership(Leadership::Leading { token: 1 });

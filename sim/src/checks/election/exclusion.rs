@@ -99,7 +99,7 @@ mod tests {
 
     use super::super::fixture::leader;
 
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     /// Returns a history in which a second process has a lease this many seconds after the first.
     fn second_leader_after(seconds: u64) -> Fixture {

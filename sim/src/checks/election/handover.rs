@@ -103,7 +103,7 @@ mod tests {
 
     use super::super::fixture::{leader, leader_from};
     use super::*;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     #[test]
     fn delayed_grant_of_an_unused_lock_after_handover_is_detected() {

@@ -206,7 +206,7 @@ mod tests {
     use core::time::Duration;
 
     use super::super::fixture::leader;
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::tests::fixture::{Fixture, config, node};
     use bruit_core::Notice;
     use bruit_core::election::Leadership;
     use bruit_core::locks::LockState;

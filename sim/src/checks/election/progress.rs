@@ -136,7 +136,7 @@ mod tests {
 
     use super::super::fixture::leader;
     use super::*;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     #[test]
     fn lock_or_lease_loss_without_a_fault_is_detected() {

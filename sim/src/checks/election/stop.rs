@@ -133,7 +133,7 @@ impl Check<CheckContext<'_>> for TimeToStop {
 mod tests {
     use super::super::fixture::lease_config;
     use super::*;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     #[test]
     fn grant_before_the_former_holder_could_stop_is_detected() {

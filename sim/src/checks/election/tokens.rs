@@ -71,7 +71,7 @@ impl Check<CheckContext<'_>> for Tokens {
 #[cfg(test)]
 mod tests {
     use super::super::fixture::{leader, lease_config};
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
     use bruit_core::Notice;
     use bruit_core::election::Leadership;
 

@@ -144,7 +144,7 @@ mod tests {
 
     use bruit_core::{Command, Event, Notice, Time, Write};
 
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::tests::fixture::{Fixture, config, node};
 
     #[test]
     fn value_missing_from_disk_is_detected() {

@@ -187,7 +187,7 @@ mod tests {
 
     use bruit_core::{Command, Event, Expect, Notice, Time, Write};
 
-    use crate::checks::fixture::{Fixture, config, kv_put, node};
+    use crate::checks::tests::fixture::{Fixture, config, kv_put, node};
 
     const CHANGED: &Notice<'_> = &Notice::KvChanged;
 

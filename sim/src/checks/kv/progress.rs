@@ -131,7 +131,7 @@ impl Check<CheckContext<'_>> for WriteProgress {
 #[cfg(test)]
 mod tests {
 
-    use crate::checks::fixture::{Fixture, kv_put};
+    use crate::checks::tests::fixture::{Fixture, kv_put};
 
     #[test]
     fn unreplicated_write_is_detected() {

@@ -60,7 +60,7 @@ impl Check<CheckContext<'_>> for Shared {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::{Fixture, kv_put};
+    use crate::checks::tests::fixture::{Fixture, kv_put};
 
     #[test]
     fn key_missing_from_one_replica_is_detected() {

@@ -92,7 +92,7 @@ impl Check<CheckContext<'_>> for Accuracy {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
     use bruit_core::MemberChange::{Down, Suspected, Up};
     use bruit_core::{Hearsay, Notice};
     use core::time::Duration;

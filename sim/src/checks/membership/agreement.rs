@@ -68,7 +68,7 @@ impl Check<CheckContext<'_>> for Agreement {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
     use bruit_core::MemberChange::Down;
 
     #[test]

@@ -86,7 +86,7 @@ impl Check<CheckContext<'_>> for Completeness {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
     use core::time::Duration;
 
     #[test]

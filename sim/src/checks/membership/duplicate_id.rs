@@ -122,7 +122,7 @@ impl Check<CheckContext<'_>> for DuplicateId {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::{Fixture, incarnation};
+    use crate::checks::tests::fixture::{Fixture, incarnation};
     use bruit_core::Notice;
 
     #[test]

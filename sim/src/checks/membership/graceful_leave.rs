@@ -112,7 +112,7 @@ impl Check<CheckContext<'_>> for GracefulLeave {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::tests::fixture::{Fixture, config, node};
     use bruit_core::MemberChange::{Down, Left};
     use bruit_core::{Command, NodeId, Notice};
     use core::time::Duration;

@@ -117,7 +117,7 @@ impl Check<CheckContext<'_>> for Incarnations {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::tests::fixture::{Fixture, config, node};
     use crate::kernel::Memory;
     use bruit_core::MemberChange::{Down, Suspected, Up, Updated};
 
@@ -140,7 +140,7 @@ mod tests {
     fn decrease_of_a_peer_incarnation_is_detected() {
         let mut history = Fixture::new(2, "CM4");
         history.sets_node(1, node(2, 1, config())).reports(0, Up, 2).assert_passes();
-        let mut lower = crate::checks::fixture::member(2, 0, bruit_core::MemberState::Alive);
+        let mut lower = crate::checks::tests::fixture::member(2, 0, bruit_core::MemberState::Alive);
         history.sets_node(1, node(2, 2, config()));
         lower.incarnation.epoch = 2;
         history.notices(0, &bruit_core::Notice::Member { change: Updated, member: lower }).assert_passes();

@@ -209,7 +209,7 @@ impl Check<CheckContext<'_>> for Joining {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::tests::fixture::{Fixture, config, node};
     use bruit_core::MemberChange::{Forgotten, Up};
     use bruit_core::{Config, Notice, virtual_addr};
 

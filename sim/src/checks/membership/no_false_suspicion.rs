@@ -86,7 +86,7 @@ mod tests {
 
     use bruit_core::MemberChange::{Refuted, Suspected, Up};
 
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     #[test]
     fn suspicion_of_an_indirectly_reachable_member_is_detected() {

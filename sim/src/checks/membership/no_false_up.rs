@@ -47,7 +47,7 @@ impl Check<CheckContext<'_>> for NoFalseUp {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
     use bruit_core::MemberChange::{Down, Up};
 
     #[test]

@@ -115,7 +115,7 @@ mod tests {
 
     use bruit_core::wire::{Nack, Ping};
 
-    use crate::checks::fixture::{Fixture, datagram};
+    use crate::checks::tests::fixture::{Fixture, datagram};
 
     #[test]
     fn ping_to_the_spoofer_of_a_reachable_member_is_detected() {

@@ -172,7 +172,7 @@ impl Check<CheckContext<'_>> for Order {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::{Fixture, member};
+    use crate::checks::tests::fixture::{Fixture, member};
     use bruit_core::MemberChange::{Down, Forgotten, Left, Refuted, Restarted, Suspected, Up, Updated};
     use bruit_core::{Admission, Command, Member, MemberChange, MemberState, NodeId, Notice};
 

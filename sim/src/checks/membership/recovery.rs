@@ -101,7 +101,7 @@ impl Check<CheckContext<'_>> for Recovery {
 mod tests {
     use super::*;
     use crate::base::Index;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     fn keep_sending(history: &mut Fixture, bytes: usize) -> &mut Fixture {
         for _ in 0..history.bounds().broadcast.hop.as_secs() + 30 {

@@ -55,7 +55,7 @@ impl Check<CheckContext<'_>> for Reflection {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     #[test]
     fn traffic_amplification_is_detected() {

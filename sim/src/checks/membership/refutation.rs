@@ -74,7 +74,7 @@ impl Check<CheckContext<'_>> for Refutation {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::{Fixture, contact};
+    use crate::checks::tests::fixture::{Fixture, contact};
     use bruit_core::Hearsay;
     use bruit_core::MemberChange::{Down, Refuted, Suspected};
 

@@ -79,7 +79,7 @@ impl Check<CheckContext<'_>> for NoResurrection {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::{Fixture, config};
+    use crate::checks::tests::fixture::{Fixture, config};
     use bruit_core::MemberChange::{Down, Forgotten, Left, Up};
 
     #[test]

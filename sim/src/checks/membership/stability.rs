@@ -174,7 +174,7 @@ impl Check<CheckContext<'_>> for Stability {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
     use bruit_core::MemberChange::{Down, Up};
     use core::time::Duration;
 

@@ -129,7 +129,7 @@ impl Check<CheckContext<'_>> for Stopping {
 #[cfg(test)]
 mod tests {
     use super::{REPORT_WINDOW, STOP_WINDOW};
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::tests::fixture::{Fixture, config, node};
     use bruit_core::{Command, NodeId, Notice};
     use core::time::Duration;
 

@@ -182,7 +182,7 @@ mod tests {
     use bruit_core::quorum::{Roster, RosterChange};
 
     use super::super::voter;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     #[test]
     fn restored_roster_used_without_a_majority_is_detected() {

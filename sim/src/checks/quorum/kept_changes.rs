@@ -100,7 +100,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     fn adopted(number: u32) -> Notice<'static> {
         Notice::Roster { version: RosterVersion::of(number, &[]), overruled: false }

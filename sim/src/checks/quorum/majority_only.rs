@@ -116,7 +116,7 @@ impl Check<CheckContext<'_>> for MajorityOnly {
 #[cfg(test)]
 mod tests {
     use super::super::voter;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     #[test]
     fn quorum_without_a_majority_is_detected() {

@@ -99,7 +99,7 @@ mod tests {
     use bruit_core::{Boot, Command, Config, Event, Life, Node, NodeId, Notice, Time, virtual_addr};
 
     use super::super::voter;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
     use crate::process::foreign;
 
     /// Returns a node that started from another cluster's disk, so that its roster is unverified.

@@ -36,7 +36,7 @@ impl Check<CheckContext<'_>> for Votes {
 
 #[cfg(test)]
 mod tests {
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
     use bruit_core::Notice;
     use bruit_core::quorum::{QuorumState, Reason};
 

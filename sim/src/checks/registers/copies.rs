@@ -167,9 +167,9 @@ mod tests {
     use bruit_core::registers::Recovery;
 
     use super::super::operation::RegisterResult;
-    use super::super::test_histories::{UNKNOWN, put, written};
     use super::*;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::registers::tests::histories::{UNKNOWN, put, written};
+    use crate::checks::tests::fixture::Fixture;
 
     const VALUE: &str = "a value that is long enough to be found";
     const REPLACED: Notice<'_> = Notice::RegistersReplaced { keys: 1 };

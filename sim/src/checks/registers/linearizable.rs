@@ -208,9 +208,11 @@ mod tests {
     use bruit_core::Expect;
     use bruit_core::registers::{Fence, Recovery, RegisterResponse, RegisterState};
 
-    use super::super::test_histories::{ABSENT, UNKNOWN, get, listed, put, value, version, written};
     use super::*;
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::registers::tests::histories::{
+        ABSENT, UNKNOWN, get, listed, put, value, version, written,
+    };
+    use crate::checks::tests::fixture::{Fixture, config, node};
 
     /// Returns a history in which the key has the value `a` at version 1.
     fn history() -> Fixture {

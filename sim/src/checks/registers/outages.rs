@@ -87,7 +87,7 @@ mod tests {
 
     use super::*;
     use crate::checks::election::fixture::leader;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     #[test]
     fn outage_without_a_fault_is_detected() {

@@ -162,10 +162,10 @@ impl Check<CheckContext<'_>> for RegisterProgress {
 mod tests {
     use core::time::Duration;
 
-    use super::super::test_histories::UNKNOWN;
     use super::*;
     use crate::checks::election::fixture::leader;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::registers::tests::histories::UNKNOWN;
+    use crate::checks::tests::fixture::Fixture;
 
     #[test]
     fn timeout_without_a_fault_is_detected() {

@@ -82,10 +82,10 @@ mod tests {
 
     use bruit_core::Event;
 
-    use super::super::test_histories::put;
     use super::*;
     use crate::checks::election::fixture::{leader, lease_config};
-    use crate::checks::fixture::{Fixture, join_with_voters, node};
+    use crate::checks::registers::tests::histories::put;
+    use crate::checks::tests::fixture::{Fixture, join_with_voters, node};
 
     /// Returns a history in which member 1 becomes the sole voter, after the disk of the process `failed` has
     /// been failing for a minute.

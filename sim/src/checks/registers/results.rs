@@ -105,8 +105,8 @@ impl Check<CheckContext<'_>> for OneResult {
 
 #[cfg(test)]
 mod tests {
-    use super::super::test_histories::{ABSENT, get};
-    use crate::checks::fixture::{Fixture, config};
+    use crate::checks::registers::tests::histories::{ABSENT, get};
+    use crate::checks::tests::fixture::{Fixture, config};
 
     #[test]
     fn second_result_is_detected() {

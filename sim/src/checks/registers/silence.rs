@@ -76,10 +76,10 @@ mod tests {
 
     use bruit_core::wire::RegisterBatch;
 
-    use super::super::test_histories::{ABSENT, get};
     use super::*;
     use crate::checks::election::fixture::leader;
-    use crate::checks::fixture::{Fixture, datagram};
+    use crate::checks::registers::tests::histories::{ABSENT, get};
+    use crate::checks::tests::fixture::{Fixture, datagram};
 
     fn batch() -> Vec<u8> {
         datagram(1, 2, RegisterBatch::new(1, &[]))

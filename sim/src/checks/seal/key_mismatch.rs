@@ -86,7 +86,7 @@ mod tests {
     use bruit_core::{Key, Keyring};
 
     use super::*;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     /// Returns a history of two members with different keys.
     fn with_different_keys(is_reported: bool) -> Fixture {

@@ -74,7 +74,7 @@ mod tests {
     use bruit_core::{Command, Key, KeyChange, Keyring, Time};
 
     use super::*;
-    use crate::checks::fixture::{Fixture, config};
+    use crate::checks::tests::fixture::{Fixture, config};
 
     fn key(byte: u8) -> Key {
         Key::new([byte; 32]).expect("the key is valid")

@@ -89,7 +89,7 @@ mod tests {
     use bruit_core::wire::Nack;
 
     use super::*;
-    use crate::checks::fixture::{Fixture, datagram};
+    use crate::checks::tests::fixture::{Fixture, datagram};
 
     /// Returns a history with a replayed datagram. `changes` selects whether the receiver's metadata changes
     /// during the replay.

@@ -39,7 +39,7 @@ mod tests {
     use bruit_core::{Command, Key, Keyring};
 
     use crate::base::Index;
-    use crate::checks::fixture::{Fixture, datagram};
+    use crate::checks::tests::fixture::{Fixture, datagram};
     use crate::kernel::Happening;
 
     /// Returns a history in which a process with a key sends one datagram, which is encrypted if `encrypts`

@@ -79,7 +79,7 @@ mod tests {
     use bruit_core::NodeId;
 
     use crate::base::Index;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
     use crate::kernel::Happening;
     use crate::network::forge;
 

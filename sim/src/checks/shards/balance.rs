@@ -252,7 +252,7 @@ mod tests {
     use super::super::fixture::{notice, open, participant, participant_from};
     use super::*;
 
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     const LONG_WAIT: Duration = Duration::from_secs(100);
 

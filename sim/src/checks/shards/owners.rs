@@ -158,7 +158,7 @@ impl Check<CheckContext<'_>> for TimeToFinish {
 mod tests {
     use super::super::fixture::{notice, participant};
     use super::*;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     const GAINED_AT: Duration = Duration::from_secs(40);
 

@@ -139,7 +139,7 @@ mod tests {
     use bruit_core::{Answer, Command, NodeId, Notice};
     use serde_json::{from_value, json};
 
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
     use crate::kernel::payload::payload;
 
     fn request() -> TakenRequest {

@@ -60,7 +60,7 @@ impl Check<CheckContext<'_>> for Bookkeeping {
 #[cfg(test)]
 mod tests {
     use super::catch_assertion;
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::tests::fixture::{Fixture, config, node};
 
     #[test]
     fn failed_assertion_is_detected() {

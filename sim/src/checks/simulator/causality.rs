@@ -60,7 +60,7 @@ impl Check<CheckContext<'_>> for Causality {
 mod tests {
     use core::time::Duration;
 
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     #[test]
     fn early_arrival_is_detected() {

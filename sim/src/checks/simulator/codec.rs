@@ -55,7 +55,7 @@ mod tests {
     use bruit_core::NodeId;
     use bruit_core::wire::Nack;
 
-    use crate::checks::fixture::{Fixture, datagram};
+    use crate::checks::tests::fixture::{Fixture, datagram};
     use crate::network::forge;
 
     #[test]

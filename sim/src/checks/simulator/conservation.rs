@@ -88,7 +88,7 @@ impl Check<CheckContext<'_>> for Conservation {
 #[cfg(test)]
 mod tests {
     use crate::checks::Traffic;
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::tests::fixture::{Fixture, config, node};
     use crate::network::Counters;
 
     fn traffic(sent: u64, delivered: u64, under_way: usize) -> Traffic {

@@ -45,7 +45,7 @@ impl Check<CheckContext<'_>> for SendRate {
 #[cfg(test)]
 mod tests {
     use super::DATAGRAMS_MAX;
-    use crate::checks::fixture::Fixture;
+    use crate::checks::tests::fixture::Fixture;
 
     #[test]
     fn excessive_send_rate_is_detected() {

@@ -109,7 +109,7 @@ mod tests {
 
     use bruit_core::{Command, Event, Time};
 
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::tests::fixture::{Fixture, config, node};
 
     #[test]
     fn send_by_a_crashed_process_is_detected() {

@@ -87,7 +87,7 @@ impl Check<CheckContext<'_>> for Copies {
 mod tests {
     use bruit_core::{Command, Event, Notice, Time, Write};
 
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::tests::fixture::{Fixture, config, node};
 
     #[test]
     fn replicas_with_equal_versions_but_different_values_are_detected() {

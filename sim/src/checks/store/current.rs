@@ -55,7 +55,7 @@ mod tests {
     use bruit_core::MemberChange::Up;
     use bruit_core::{Action, Boot, Command, Event, Node, NodeId, Notice, Time, Write, virtual_addr};
 
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::tests::fixture::{Fixture, config, node};
 
     /// Two nodes, of which the first has replicated the map of the second.
     fn reader_and_owner() -> [Node; 2] {

@@ -125,7 +125,7 @@ impl Check<CheckContext<'_>> for MapValidity {
 mod tests {
     use bruit_core::{Answer, Command, Event, NodeId, Notice, Time, Version, Write};
 
-    use crate::checks::fixture::{Fixture, config, node};
+    use crate::checks::tests::fixture::{Fixture, config, node};
     use crate::kernel::payload::payload;
 
     /// Returns a history in which process 1 has written a value for each of these keys.

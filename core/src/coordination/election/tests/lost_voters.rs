@@ -9,9 +9,9 @@ use crate::api::discovery::Discovery;
 use crate::api::error::Rejected;
 use crate::api::event::Event;
 use crate::base::id::NodeId;
-use crate::lan::Lan;
 use crate::membership::quorum::{RosterChange, Voters};
 use crate::node::readiness::Readiness;
+use crate::tests::lan::Lan;
 
 fn durable() -> Config {
     let mut config = config(ElectionMode::Lease);
@@ -259,7 +259,7 @@ fn member_that_may_lead_takes_a_new_boot_at_a_rejoin_without_a_roster() {
 
     lan.command(2, Command::Leave { within: Duration::from_secs(1) });
     lan.run(2_000);
-    lan.command(2, Command::Join { seeds: std::vec![crate::lan::addr(1)] });
+    lan.command(2, Command::Join { seeds: std::vec![crate::tests::lan::addr(1)] });
     lan.run(4_000);
     assert_ne!(lan.nodes[&2].boot(), boot);
 }

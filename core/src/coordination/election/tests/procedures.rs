@@ -15,11 +15,11 @@ use crate::base::limits::WALL_CLOCK_END;
 use crate::base::time::Time;
 use crate::coordination::admin::{AdminError, AdminOp, AdminRequest, AdminResponse};
 use crate::coordination::registers::{RegisterError, RegisterRequest, RegisterResponse};
-use crate::lan::{Lan, addr};
 use crate::membership::quorum::{RosterChange, Voters};
 use crate::node::Node;
 use crate::node::readiness::Readiness;
 use crate::node::subsystems::Layers;
+use crate::tests::lan::{Lan, addr};
 use crate::wire::Kind;
 
 const FAST_LEASE: Duration = Duration::from_millis(1_250);

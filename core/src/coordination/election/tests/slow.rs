@@ -8,8 +8,8 @@ use crate::api::command::Command;
 use crate::api::config::{Config, ElectionMode};
 use crate::api::event::Event;
 use crate::base::id::Slot;
-use crate::lan::{Lan, addr, boot};
 use crate::node::readiness::Readiness;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 
 const TERM: Duration = Duration::from_secs(1);

@@ -11,9 +11,9 @@ use crate::api::command::Command;
 use crate::api::config::Config;
 use crate::base::id::{NodeId, Slot};
 use crate::coordination::election::WaitReason;
-use crate::lan::{Lan, addr, boot};
 use crate::membership::quorum::{RosterChange, Voters};
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 
 const VOTERS: [u64; 3] = [1, 2, 3];

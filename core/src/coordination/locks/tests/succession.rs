@@ -6,7 +6,7 @@ use super::waits::colliding_name;
 use super::{cluster, pause};
 use crate::api::command::Command;
 use crate::api::event::Event;
-use crate::lan::{Lan, addr};
+use crate::tests::lan::{Lan, addr};
 use crate::wire::{Kind, describe};
 
 /// An outage that ends the lease of 5 s.

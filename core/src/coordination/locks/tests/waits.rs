@@ -12,10 +12,10 @@ use crate::api::config::Config;
 use crate::api::error::Rejected;
 use crate::api::event::Event;
 use crate::base::id::{NodeId, Slot, hash64};
-use crate::lan::{Lan, boot};
 use crate::membership::quorum::Voters;
 use crate::node::Node;
 use crate::node::readiness::Readiness;
+use crate::tests::lan::{Lan, boot};
 use crate::wire::{Kind, LockSummary, describe};
 
 const LEAVE: Command = Command::Leave { within: Duration::from_secs(1) };
@@ -47,7 +47,7 @@ impl Lan {
         let id = boot.id.0;
         self.nodes.insert(id, Node::new(boot, config.clone(), self.now).expect("a valid configuration"));
         let voters = Voters::with_ids((1..=voters).map(|id| (NodeId(id), format!("node-{id}"))));
-        let seeds = (id != 1).then(|| crate::lan::addr(1)).into_iter().collect();
+        let seeds = (id != 1).then(|| crate::tests::lan::addr(1)).into_iter().collect();
         for command in first.into_iter().chain([Command::NameVoters(voters), Command::Join { seeds }]) {
             self.command(id, command);
         }

@@ -10,10 +10,10 @@ use crate::api::event::Event;
 use crate::base::id::{NodeId, Slot};
 use crate::coordination::registers::RegisterState::{NeedsRecovery, OldRelease, WaitingFor};
 use crate::coordination::registers::{LogLoss, Recovery, RegisterError, RegisterRequest, RegisterResponse};
-use crate::lan::{Lan, boot};
 use crate::membership::quorum::RosterChange;
 use crate::node::Node;
 use crate::node::readiness::Readiness;
+use crate::tests::lan::{Lan, boot};
 use crate::wire::Kind;
 
 impl Cluster {

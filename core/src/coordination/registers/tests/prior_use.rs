@@ -216,7 +216,7 @@ fn damage_after_a_read_needs_no_recovery() {
 fn registers_without_disks_start_empty_after_all_voters_restart() {
     let start_without_disks = |cluster: &mut Cluster| {
         for id in [1, 2, 3] {
-            let boot = crate::lan::boot(id, cluster.lan.now.as_nanos());
+            let boot = crate::tests::lan::boot(id, cluster.lan.now.as_nanos());
             cluster.lan.start_with_seeds(id, boot, &super::config(), &[4]);
         }
         cluster.lan.run(25_000);

@@ -116,7 +116,7 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let mut rng = Rng::new(crate::lan::boot(1, seed).seed, Stream::Registers);
+        let mut rng = Rng::new(crate::tests::lan::boot(1, seed).seed, Stream::Registers);
         let mut world = Self {
             now: Time::ZERO,
             event_count: 0,

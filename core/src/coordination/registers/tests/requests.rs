@@ -10,8 +10,8 @@ use crate::api::error::{Field, Rejected};
 use crate::base::id::Slot;
 use crate::base::limits::{REGISTER_BYTES_MAX, REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX};
 use crate::coordination::registers::{RegisterError, RegisterRequest, RegisterResponse, RegisterState};
-use crate::lan::Lan;
 use crate::membership::quorum::RosterChange;
+use crate::tests::lan::Lan;
 use crate::wire::Kind;
 
 // Rule I11.

@@ -6,7 +6,7 @@ use super::{SET, cluster, set, start};
 use crate::api::command::{Command, Write};
 use crate::base::id::NodeId;
 use crate::coordination::shards::{ShardSet, ShardsState};
-use crate::lan::{Lan, addr};
+use crate::tests::lan::{Lan, addr};
 
 const TTL_SECS: u64 = 15;
 

@@ -188,7 +188,7 @@ const _: () = assert!(FRAGMENTS_MAX <= u128::BITS as usize);
 mod tests {
     use super::*;
     use crate::base::id::MessageId;
-    use crate::lan::with_ctx;
+    use crate::tests::lan::with_ctx;
     use crate::wire::fragments;
 
     const NOW: Time = Time::ZERO;

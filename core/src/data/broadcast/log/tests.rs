@@ -29,12 +29,12 @@ impl Harness {
 
     fn with<R>(&mut self, call: impl FnOnce(&mut Log, &Ctx<'_>) -> R) -> R {
         let link = Link::new(0, ME, Incarnation { epoch: 7, counter: 0 }, 0, 1_400);
-        crate::lan::with_link(link, &self.config, self.now, |cx| call(&mut self.log, cx)).0
+        crate::tests::lan::with_link(link, &self.config, self.now, |cx| call(&mut self.log, cx)).0
     }
 
     /// Evicts as a node whose only live peer is [`OTHER`].
     fn evict(&mut self) {
-        let mut lan = crate::lan::Lan::new(2);
+        let mut lan = crate::tests::lan::Lan::new(2);
         lan.run(2_000);
         self.with(|log, cx| log.evict(lan.nodes[&ME.0].subsystems().membership.peers(), cx));
     }

@@ -4,7 +4,7 @@ use super::*;
 use crate::api::config::Config;
 use crate::base::limits::FRAGMENT_BYTES;
 use crate::data::broadcast::Broadcast;
-use crate::lan::{Lan, with_ctx};
+use crate::tests::lan::{Lan, with_ctx};
 use crate::transport::context::Ctx;
 use crate::wire::{Content, Fragment};
 

@@ -7,7 +7,7 @@ use std::vec::Vec;
 use super::{config, lan};
 use crate::api::command::Command;
 use crate::api::config::BroadcastConfig;
-use crate::lan::{Lan, addr, boot};
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 
 /// Runs while member 4 receives only short datagrams.

@@ -6,7 +6,7 @@ use super::{config, lan};
 use crate::api::command::Command;
 use crate::api::config::{BroadcastConfig, History, Order};
 use crate::base::id::MemberState;
-use crate::lan::{Lan, addr, boot};
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 
 const LOST_AFTER_MILLIS: u64 = 5_000;

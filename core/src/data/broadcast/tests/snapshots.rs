@@ -7,7 +7,7 @@ use super::lan;
 use crate::api::config::BroadcastConfig;
 use crate::api::event::Event;
 use crate::base::id::{MessageId, NodeId};
-use crate::lan::{addr, with_ctx};
+use crate::tests::lan::{addr, with_ctx};
 use crate::wire::{
     Content, ForwardTask, Header, Item, Message, Publish, RingArc, StoreWrite, cluster_tag, compose,
     encode_item,

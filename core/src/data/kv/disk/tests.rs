@@ -15,8 +15,8 @@ use crate::api::event::Event;
 use crate::base::id::{Slot, Version};
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
-use crate::lan::boot;
 use crate::node::Node;
+use crate::tests::lan::boot;
 use crate::wire::KvChanges;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -1,3 +1,5 @@
+mod model;
+
 use alloc::vec::Vec;
 use core::time::Duration;
 use std::string::ToString as _;
@@ -12,8 +14,8 @@ use crate::base::key::Key;
 use crate::base::time::Time;
 use crate::data::kv::entry::Entry;
 use crate::data::kv::table::Table;
-use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{KvItem, KvState};
 
 /// The tombstone limit in these tests.

@@ -9,8 +9,8 @@ use crate::api::boot::Boot;
 use crate::api::command::Command;
 use crate::api::config::{Config, ElectionMode};
 use crate::base::id::{NodeId, Slot};
-use crate::lan::{Lan, boot};
 use crate::membership::quorum::{RosterChange, Voters};
+use crate::tests::lan::{Lan, boot};
 
 /// `quorum.timeout`, in milliseconds.
 const TIMEOUT: u64 = 12_000;

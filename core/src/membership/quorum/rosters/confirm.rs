@@ -4,9 +4,6 @@
 //! vote, and neither stores nor advertises the roster. A stored or advertised roster is therefore a confirmed
 //! one, also for members of earlier releases.
 
-#[cfg(test)]
-mod model;
-
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
@@ -231,4 +228,9 @@ impl Rosters {
             self.has_changed = true;
         }
     }
+}
+
+#[cfg(test)]
+mod tests {
+    mod model;
 }

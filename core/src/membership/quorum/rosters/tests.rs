@@ -6,9 +6,9 @@ use crate::api::life::Life;
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::lan::{Lan, with_ctx};
 use crate::membership::quorum::RosterChange;
 use crate::membership::quorum::tests::voters;
+use crate::tests::lan::{Lan, with_ctx};
 
 /// Returns the state of a member that has stored its roster.
 fn stored() -> Rosters {

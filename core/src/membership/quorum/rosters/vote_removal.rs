@@ -127,8 +127,8 @@ mod tests {
     use crate::api::command::Command;
     use crate::api::config::Config;
     use crate::api::roster::Rule;
-    use crate::lan::{Lan, boot};
     use crate::membership::quorum::tests::voters;
+    use crate::tests::lan::{Lan, boot};
     use crate::wire::Kind;
 
     const LEAVE: Command = Command::Leave { within: Duration::from_secs(1) };
@@ -330,7 +330,7 @@ mod tests {
             if restarts {
                 lan.start(boot(3, 2), &config(ElectionMode::Lease));
             } else {
-                lan.command(3, Command::Join { seeds: std::vec![crate::lan::addr(1)] });
+                lan.command(3, Command::Join { seeds: std::vec![crate::tests::lan::addr(1)] });
             }
 
             lan.run(CONVERGENCE_MS);

@@ -29,8 +29,6 @@ use crate::base::time::{Time, nanos};
 use crate::transport::reconcile::Peer;
 
 #[cfg(test)]
-mod model;
-#[cfg(test)]
 mod tests;
 
 /// The longest supported round trip, and the timeout of the first challenge to a process. That process has

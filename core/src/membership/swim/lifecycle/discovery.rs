@@ -137,9 +137,9 @@ mod tests {
     use super::*;
     use crate::api::command::{Command, Write};
     use crate::api::config::Config;
-    use crate::lan::{Lan, addr, boot};
     use crate::node::Node;
     use crate::node::readiness::Readiness;
+    use crate::tests::lan::{Lan, addr, boot};
 
     /// Returns a network with a one-member cluster that has a KV key. Node 2 has been asked to join, but its
     /// seed lookup is still in progress.

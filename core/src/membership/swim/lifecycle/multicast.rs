@@ -135,8 +135,8 @@ mod tests {
     use crate::api::command::Command;
     use crate::api::config::Config;
     use crate::api::event::Event;
-    use crate::lan::{Lan, addr, boot};
     use crate::node::Node;
+    use crate::tests::lan::{Lan, addr, boot};
     use crate::wire::Kind;
 
     const GROUP: &str = "239.1.2.3:7000";

@@ -1,3 +1,5 @@
+mod queue;
+
 use super::*;
 use crate::base::id::Rank;
 use crate::transport::reconcile::Fingerprints as _;

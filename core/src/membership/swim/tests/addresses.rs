@@ -6,7 +6,7 @@ use core::net::SocketAddr;
 use crate::api::boot::Phase;
 use crate::api::config::Config;
 use crate::base::id::MemberState;
-use crate::lan::{Lan, addr};
+use crate::tests::lan::{Lan, addr};
 
 const ANY: &str = "0.0.0.0:7";
 const LOOPBACK: &str = "127.0.0.1:7";

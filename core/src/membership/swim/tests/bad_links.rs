@@ -9,11 +9,11 @@ use crate::api::config::Config;
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
 use crate::base::id::{MemberState, NodeId};
-use crate::lan::{Lan, boot};
 use crate::membership::quorum::{Roster, RosterChange, Seat};
 use crate::membership::swim::detector::link_monitor::LinkMonitor;
 use crate::node::Node;
 use crate::node::readiness::Readiness;
+use crate::tests::lan::{Lan, boot};
 use crate::wire::Capability;
 
 impl Lan {

@@ -7,9 +7,9 @@ use crate::api::action::Notice;
 use crate::api::command::{Broadcast, Command};
 use crate::api::member::MemberChange;
 use crate::base::id::{Incarnation, Rank};
-use crate::lan::{Lan, addr, boot};
 use crate::membership::quorum::{Roster, RosterChange, Seat};
 use crate::membership::swim::*;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{Delta, Verdict};
 use MemberState::{Down, Left};
 

@@ -9,9 +9,9 @@ use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
 use crate::base::id::Incarnation;
-use crate::lan::{Lan, addr, boot};
 use crate::membership::swim::*;
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{self, Header, Kind, Want};
 
 #[test]

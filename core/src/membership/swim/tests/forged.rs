@@ -10,9 +10,9 @@ use crate::api::event::Event;
 use crate::api::member::MemberChange;
 use crate::base::id::{Incarnation, Rank};
 use crate::base::rng::Stream;
-use crate::lan::{Lan, addr, boot};
 use crate::membership::swim::*;
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{self, Accused, Join, JoinAnswer, JoinEcho, Kind, NameState, PingReq, Record, Want};
 
 /// Sends node 1 six forged datagrams about a higher epoch of its id, about a minute apart, from a victim's

@@ -7,8 +7,8 @@ use crate::api::action::Notice;
 use crate::api::command::Command;
 use crate::api::config::Config;
 use crate::base::id::Slot;
-use crate::lan::{Lan, addr, boot};
 use crate::node::readiness::Readiness;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 
 fn config() -> Config {

@@ -9,9 +9,9 @@ use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
 use crate::base::id::{Incarnation, Rank};
 use crate::base::rng::Stream;
-use crate::lan::{Lan, addr, boot};
 use crate::membership::swim::*;
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{self, Ask, Join, JoinEcho, Kind, NameState, Record, Verdict};
 
 /// The key of the duplicate process in `Lan::nodes`.

@@ -7,9 +7,9 @@ use crate::api::action::Notice;
 use crate::api::command::{Answer as CommandResult, Command};
 use crate::api::event::Event;
 use crate::base::id::{Incarnation, Rank};
-use crate::lan::{Lan, addr, boot};
 use crate::membership::swim::updates::accusation_of;
 use crate::membership::swim::*;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{self, Ask, Claim, Join, Kind, Ping, Record, RecordFields, Swim, Verdict};
 
 /// The rank of a duplicate of member 2 at address 9. It wins against every real process.

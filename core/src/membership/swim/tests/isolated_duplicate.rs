@@ -5,7 +5,7 @@ use crate::api::boot::Phase;
 use crate::api::command::Command;
 use crate::api::config::Config;
 use crate::base::id::NodeId;
-use crate::lan::{Lan, addr, boot};
+use crate::tests::lan::{Lan, addr, boot};
 
 const SECOND: u64 = 1_000_000_000;
 /// The key and address of the isolated process, whose id is 2.

@@ -4,9 +4,9 @@ use super::support::{converged, deliver, forged_datagram, membership_mut, table,
 use crate::api::command::Command;
 use crate::api::event::Event;
 use crate::base::id::Incarnation;
-use crate::lan::{Lan, addr, boot, with_ctx};
 use crate::membership::swim::sender::UNANSWERED_INTRODUCTIONS_MAX;
 use crate::membership::swim::*;
+use crate::tests::lan::{Lan, addr, boot, with_ctx};
 use crate::wire::{Holder, Join, JoinEcho, Kind, NameState, Trust};
 
 const COOKIE: u64 = 77;

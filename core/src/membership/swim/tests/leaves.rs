@@ -8,7 +8,7 @@ use crate::api::command::Command;
 use crate::api::config::Config;
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
-use crate::lan::{Lan, addr};
+use crate::tests::lan::{Lan, addr};
 
 /// Makes all but the first `staying` members leave at intervals of `interval` milliseconds, and then runs for
 /// 30 seconds.

@@ -10,8 +10,8 @@ use crate::base::limits::{
     EXTENSION_BYTES_MAX, OBITUARIES_MAX, RELAYS_MAX, SUSPICION_AUTHORS_MAX, TURNS_MAX,
 };
 use crate::base::time::Time;
-use crate::lan::{Lan, addr, with_ctx};
 use crate::membership::swim::sender::PerMemberLimit;
+use crate::tests::lan::{Lan, addr, with_ctx};
 use crate::wire::{DecodeError, Message, PingReq, Record, RecordBuffer, Verdict};
 
 /// Delivers a message from member 2 to member 1.

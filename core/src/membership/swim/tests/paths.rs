@@ -5,8 +5,8 @@ use crate::api::action::Notice;
 use crate::api::command::Command;
 use crate::api::event::Event;
 use crate::api::route::Route;
-use crate::lan::{Lan, addr, with_ctx};
 use crate::membership::swim::*;
+use crate::tests::lan::{Lan, addr, with_ctx};
 use crate::transport::reconcile::Peer;
 use crate::wire::{self, Join};
 

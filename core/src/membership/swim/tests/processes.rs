@@ -9,9 +9,9 @@ use crate::api::command::{Admission, Command};
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
 use crate::base::id::{Incarnation, Rank};
-use crate::lan::{Lan, addr, boot};
 use crate::membership::swim::*;
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{self, Record};
 
 // Rule A2a: a restarted seed reports the id as unknown, but the other join targets know its holder.

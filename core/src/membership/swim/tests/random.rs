@@ -11,9 +11,9 @@ use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
 use crate::base::rng::Stream;
-use crate::lan::{Lan, addr};
 use crate::membership::swim::*;
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr};
 
 /// Runs `history` for each round below `rounds`. The environment variables `FROM` and `TO` override the
 /// range, and a range of one round also prints its notices.

@@ -5,9 +5,9 @@ use core::net::Ipv6Addr;
 use super::support::{converged, deliver, membership_mut, table, undelivered};
 use crate::api::action::Action;
 use crate::api::command::Command;
-use crate::lan::{Lan, addr, with_ctx};
 use crate::membership::swim::table::{Entry, Reachability};
 use crate::membership::swim::*;
+use crate::tests::lan::{Lan, addr, with_ctx};
 use crate::transport::reconcile::Peer;
 use crate::wire::{Kind, RelayedAck, RosterAsk};
 

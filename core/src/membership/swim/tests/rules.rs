@@ -10,9 +10,9 @@ use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
 use crate::base::id::{Incarnation, Rank};
-use crate::lan::{Lan, addr, boot};
 use crate::membership::swim::*;
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{self, Kind, Record, Verdict};
 
 // Rule B11.

@@ -2,8 +2,8 @@
 
 use crate::api::event::Event;
 use crate::base::id::{Incarnation, Rank};
-use crate::lan::Lan;
 use crate::membership::swim::*;
+use crate::tests::lan::Lan;
 use crate::wire::{self, Header, RecordFields, Verdict};
 
 /// Returns the ids of the live members and of the tombstones in node `id`'s table.

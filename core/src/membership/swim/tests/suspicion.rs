@@ -10,9 +10,9 @@ use crate::api::config::Hearsay;
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
 use crate::base::id::Incarnation;
-use crate::lan::{Lan, addr, with_ctx};
 use crate::membership::quorum::{Roster, RosterChange, Seat};
 use crate::membership::swim::*;
+use crate::tests::lan::{Lan, addr, with_ctx};
 use crate::wire::{self, Kind, Verdict};
 
 /// Returns the milliseconds until node `id`'s timer for a suspect fires.

@@ -11,8 +11,8 @@ use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
 use crate::base::id::{Incarnation, Rank};
-use crate::lan::{Lan, addr, boot};
 use crate::membership::swim::*;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{Content, ForwardTask, Item, Part, Publish, SegmentWriter, StoreWrite, encode_item};
 
 fn comparisons(lan: &Lan) -> u64 {

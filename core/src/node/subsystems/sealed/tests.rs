@@ -14,8 +14,8 @@ use crate::api::member::MemberChange;
 use crate::base::id::{NodeId, Rank};
 use crate::base::key_id::KeyId;
 use crate::base::time::Time;
-use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{self, Ask, DecodeError, Header, KeyIds, Kind, Message, describe};
 
 fn key(byte: u8) -> Key {

@@ -1,5 +1,7 @@
 //! Tests of the decisions about duplicate ids.
 
+mod model;
+
 use super::*;
 
 const NOW: Time = Time::from_secs(100);

@@ -1,7 +1,7 @@
 //! Tests of the built-in scenarios with partial connectivity or changing addresses.
 
-use super::{SCENARIOS, Scenario, run};
 use crate::faults::trial::Verdict;
+use crate::scenario::{SCENARIOS, Scenario, run};
 
 /// Runs a built-in scenario with `seed`, or with its default seed.
 fn verdict(name: &str, seed: Option<u64>) -> Verdict {

@@ -4,33 +4,33 @@ use bruit_core::registers::{Register, RegisterError, RegisterRequest, RegisterRe
 use bruit_core::{Answer, Command, Notice, Version};
 use serde_json::{from_value, json};
 
-use super::operation::RegisterResult;
-use crate::checks::fixture::Fixture;
+use crate::checks::registers::operation::RegisterResult;
+use crate::checks::tests::fixture::Fixture;
 
-pub(super) const ABSENT: RegisterResult = Ok(RegisterResponse::Value(None));
-pub(super) const UNKNOWN: RegisterResult = Err(RegisterError::Unknown);
+pub(crate) const ABSENT: RegisterResult = Ok(RegisterResponse::Value(None));
+pub(crate) const UNKNOWN: RegisterResult = Err(RegisterError::Unknown);
 
-pub(super) fn get() -> RegisterRequest {
+pub(crate) fn get() -> RegisterRequest {
     RegisterRequest::get("k")
 }
 
-pub(super) fn put(text: &str) -> RegisterRequest {
+pub(crate) fn put(text: &str) -> RegisterRequest {
     RegisterRequest::put("k", text)
 }
 
-pub(super) const fn version(number: u64) -> Version {
+pub(crate) const fn version(number: u64) -> Version {
     Version { epoch: 1, number }
 }
 
-pub(super) const fn written(number: u64) -> RegisterResult {
+pub(crate) const fn written(number: u64) -> RegisterResult {
     Ok(RegisterResponse::Written(version(number)))
 }
 
-pub(super) fn value(text: &str, number: u64) -> RegisterResult {
+pub(crate) fn value(text: &str, number: u64) -> RegisterResult {
     Ok(RegisterResponse::Value(Some(register(text, number))))
 }
 
-pub(super) fn listed(rows: &[(&str, &str, u64)]) -> RegisterResult {
+pub(crate) fn listed(rows: &[(&str, &str, u64)]) -> RegisterResult {
     let rows = rows.iter().map(|(key, text, number)| ((*key).to_owned(), register(text, *number)));
     Ok(RegisterResponse::List(rows.collect()))
 }
@@ -44,19 +44,19 @@ fn request_id() -> RequestId {
 }
 
 impl Fixture {
-    pub(super) fn accepts(&mut self, node: usize, command: &Command) -> &mut Self {
+    pub(crate) fn accepts(&mut self, node: usize, command: &Command) -> &mut Self {
         self.receives_command(node, command).answers(node, Ok(Answer::Requested(request_id())))
     }
 
-    pub(super) fn submits(&mut self, node: usize, request: RegisterRequest) -> &mut Self {
+    pub(crate) fn submits(&mut self, node: usize, request: RegisterRequest) -> &mut Self {
         self.accepts(node, &Command::Register(request))
     }
 
-    pub(super) fn completes(&mut self, node: usize, result: RegisterResult) -> &mut Self {
+    pub(crate) fn completes(&mut self, node: usize, result: RegisterResult) -> &mut Self {
         self.notices(node, &Notice::Register { id: request_id(), result })
     }
 
-    pub(super) fn calls(
+    pub(crate) fn calls(
         &mut self,
         node: usize,
         request: RegisterRequest,

@@ -7,7 +7,7 @@ use bruit_core::requests::ShardRequest;
 use bruit_core::shards::ShardSet;
 use bruit_core::{Config, Notice};
 
-use super::{Arguments, COMMAND_CODE_COUNT, Choices, command};
+use crate::bytes::commands::{Arguments, COMMAND_CODE_COUNT, Choices, command};
 use crate::faults::Kind;
 use crate::{App, Context, Port, check};
 

@@ -6,10 +6,10 @@ use crate::api::command::Command;
 use crate::api::config::{Config, ElectionMode, ExtendedConfig};
 use crate::base::id::{NodeId, Slot};
 use crate::base::time::Time;
-use crate::lan::{Lan, addr};
 use crate::membership::quorum::{Reason, RosterChange, Tally, Voters};
 use crate::node::Node;
 use crate::node::readiness::Readiness;
+use crate::tests::lan::{Lan, addr};
 
 fn config() -> Config {
     let mut config = Config::lan("test");

@@ -24,7 +24,7 @@ use std::string::String;
 use std::vec::Vec;
 use std::{format, println};
 
-use super::*;
+use crate::membership::swim::id_claim::identity::*;
 
 /// The indexes of the old process, the newcomer and the clone.
 const OLD: usize = 0;

@@ -6,8 +6,8 @@ use crate::api::action::Notice;
 use crate::api::command::{Broadcast, Command, Write};
 use crate::api::config::{Config, ElectionMode};
 use crate::base::id::NodeId;
-use crate::lan::{Lan, boot};
 use crate::membership::quorum::{Roster, RosterChange, Seat};
+use crate::tests::lan::{Lan, boot};
 use crate::wire::Kind;
 
 /// The UDP payload of an IPv6 packet of 1,280 bytes.

@@ -1,7 +1,7 @@
 //! An exhaustive check that a successor never inherits a summary which omits a held lock (rule E24).
 //!
 //! The voters and candidates use the real election types. There is one lock, whose holder has no vote. The
-//! model in `locks/model.rs` covers the counters.
+//! model in `locks/tests/model.rs` covers the counters.
 //!
 //! - Each request reaches any subset of the voters immediately. Some requests also arrive late, or again.
 //! - The leader changes the roster by one voter, once a majority has the previous roster (rule E2). The other
@@ -16,13 +16,13 @@ use std::vec::Vec;
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-use super::acceptor::{Acceptor, GrantTimes, Owner, VoteRequest};
-use super::proposer::{Progress, Proposer, Stage};
-use super::succession::Succession;
-use super::summary::{Promises, SummaryPublisher, SummaryStore};
 use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
+use crate::coordination::election::acceptor::{Acceptor, GrantTimes, Owner, VoteRequest};
+use crate::coordination::election::proposer::{Progress, Proposer, Stage};
+use crate::coordination::election::succession::Succession;
+use crate::coordination::election::summary::{Promises, SummaryPublisher, SummaryStore};
 use crate::wire::{LeaseTrailer, LockSummary, Step};
 
 const LEASE: Duration = Duration::from_secs(5);

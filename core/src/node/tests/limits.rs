@@ -14,8 +14,8 @@ use crate::base::limits::{
     SEEDS_MAX, TAGS_BYTES_MAX, ZONE_BYTES_MAX,
 };
 use crate::base::time::Time;
-use crate::lan::{Lan, addr, boot};
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 
 fn error_of(boot: Boot, config: Config) -> Option<ConfigError> {
     Node::new(boot, config, Time::ZERO).err()

@@ -13,10 +13,10 @@ use core::time::Duration;
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-use super::acceptor::{Acceptor, GrantTimes, Owner, Vote, VoteRequest};
-use super::proposer::{OpenRequest, Progress, Proposer, Stage};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::coordination::election::acceptor::{Acceptor, GrantTimes, Owner, Vote, VoteRequest};
+use crate::coordination::election::proposer::{OpenRequest, Progress, Proposer, Stage};
 use crate::wire::Step;
 
 /// The current time in every state.

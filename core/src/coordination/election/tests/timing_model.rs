@@ -13,13 +13,13 @@ use std::vec::Vec;
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-use super::acceptor::{Acceptor, GrantTimes, Owner, Vote, VoteRequest};
-use super::proposer::{Progress, Proposer, Stage};
-use super::succession::Succession;
-use super::summary::{Inherited, Promises, SummaryPublisher, SummaryStore};
 use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
+use crate::coordination::election::acceptor::{Acceptor, GrantTimes, Owner, Vote, VoteRequest};
+use crate::coordination::election::proposer::{Progress, Proposer, Stage};
+use crate::coordination::election::succession::Succession;
+use crate::coordination::election::summary::{Inherited, Promises, SummaryPublisher, SummaryStore};
 use crate::wire::{LeaseTrailer, LockSummary, Step};
 
 const TICK: Duration = Duration::from_secs(1);

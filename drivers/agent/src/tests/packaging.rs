@@ -8,8 +8,8 @@ use clap::CommandFactory;
 use crate::cli::Cli;
 use crate::config::variables;
 
-const MANIFEST: &str = include_str!("../packaging/kubernetes/bruit.yaml");
-const LIBRARY_MANIFEST: &str = include_str!("../packaging/kubernetes/ledger.yaml");
+const MANIFEST: &str = include_str!("../../packaging/kubernetes/bruit.yaml");
+const LIBRARY_MANIFEST: &str = include_str!("../../packaging/kubernetes/ledger.yaml");
 
 /// Returns the name and the contents of each packaging file.
 fn files() -> Vec<(String, String)> {
@@ -153,7 +153,7 @@ fn kubernetes_library_member_gets_only_variables_that_it_supports() {
 #[test]
 fn image_is_built_and_used_with_the_tag_of_this_version() {
     let image = concat!("bruit:", env!("CARGO_PKG_VERSION"));
-    assert!(include_str!("../packaging/Dockerfile").contains(&format!(" -t {image} ")));
+    assert!(include_str!("../../packaging/Dockerfile").contains(&format!(" -t {image} ")));
     assert!(MANIFEST.contains(&format!("COPY --from={image} ")));
 
     for used in MANIFEST.lines().filter_map(|line| line.trim().strip_prefix("image: ")) {

@@ -23,8 +23,8 @@ use crate::coordination::admin::{AdminOp, AdminRequest};
 use crate::coordination::registers::{Fence, Recovery, RegisterRequest};
 use crate::coordination::requests::{RequestId, RequestReply, ShardRequest};
 use crate::coordination::shards::ShardSet;
-use crate::lan::{Lan, addr};
 use crate::membership::quorum::{NodeStatus, Roster, RosterChange, Seat, Voters};
+use crate::tests::lan::{Lan, addr};
 
 /// The size of each kind of argument.
 #[derive(Clone, Copy, Debug)]

@@ -10,11 +10,11 @@ use crate::api::error::{ConfigError, Rejected};
 use crate::base::id::{NodeId, Slot};
 use crate::base::time::Time;
 use crate::coordination::admin::{AdminOp, AdminRequest};
-use crate::lan::{Lan, addr, boot};
 use crate::membership::quorum::{NodeStatus, QuorumState, Roster, RosterChange, Seat};
 use crate::node::Node;
 use crate::node::readiness::Readiness;
 use crate::node::subsystems::Layers;
+use crate::tests::lan::{Lan, addr, boot};
 
 /// Starts one member for each choice. The full ones hold elections.
 fn cluster(choices: &[Layers]) -> Lan {

@@ -16,13 +16,13 @@ use bruit_core::{
     virtual_addr,
 };
 
-use super::{Audit, Bounds, Checks, Nodes, Traffic};
 use crate::base::Index;
+use crate::checks::{Audit, Bounds, Checks, Nodes, Traffic};
 use crate::kernel::{Check, Happening, Memory, Violation};
 use crate::network::{BRUIT_PORT, CutId, Fate, Partition, forge};
 use crate::process::{Status, ZERO_OFFSET_SEED};
 
-pub(super) use broadcast::{FIRST, mark, message};
+pub(crate) use broadcast::{FIRST, mark, message};
 
 /// The cluster state that the checks inspect.
 #[derive(Default)]
@@ -159,19 +159,19 @@ impl Nodes for FakeCluster {
 
 /// A scripted history that one check observes. The processes `0..n` have the ids `1..=n`, and all start and
 /// join at time zero.
-pub(super) struct Fixture {
+pub(crate) struct Fixture {
     id: &'static str,
     checks: Checks,
     cluster: FakeCluster,
     violation: Option<Violation>,
 }
 
-pub(super) fn config() -> Config {
+pub(crate) fn config() -> Config {
     Config::lan("fixture")
 }
 
 /// Creates a node that starts exactly at `epoch`, so that tests can predict its incarnation.
-pub(super) fn node(id: u64, epoch: u64, config: Config) -> Node {
+pub(crate) fn node(id: u64, epoch: u64, config: Config) -> Node {
     let boot = Boot::new(NodeId(id), format!("n{id}"), virtual_addr(id), epoch, ZERO_OFFSET_SEED);
     let node = Node::new(boot, config, Time::ZERO).expect("the fixture's boots are valid");
     assert_eq!(node.incarnation(), incarnation(epoch, 0));
@@ -179,7 +179,7 @@ pub(super) fn node(id: u64, epoch: u64, config: Config) -> Node {
 }
 
 /// Makes a node join alone, and gives it a roster of these voters.
-pub(super) fn join_with_voters(node: &mut Node, voters: impl IntoIterator<Item = u64>, now: Time) {
+pub(crate) fn join_with_voters(node: &mut Node, voters: impl IntoIterator<Item = u64>, now: Time) {
     let nodes = voters.into_iter().map(|id| (NodeId(id), Seat::voter(format!("n{id}")))).collect();
     let change = RosterChange::Replace(Roster { nodes, ..Roster::default() });
     node.handle(Event::Command(Command::Join { seeds: Vec::new() }), now);
@@ -187,26 +187,26 @@ pub(super) fn join_with_voters(node: &mut Node, voters: impl IntoIterator<Item =
 }
 
 /// Returns a datagram with one message between the members with these ids.
-pub(super) fn datagram<'a>(from: u64, to: u64, message: impl Into<Message<'a>>) -> Vec<u8> {
+pub(crate) fn datagram<'a>(from: u64, to: u64, message: impl Into<Message<'a>>) -> Vec<u8> {
     forge::datagram(&forge::header("fixture", NodeId(from), NodeId(to)), &[message.into()])
 }
 
 /// Returns the datagram in which member 1 sends its record to member 2, as it does to contact a Down member.
-pub(super) fn contact() -> Vec<u8> {
+pub(crate) fn contact() -> Vec<u8> {
     let record = forge::record(1, incarnation(1, 0)).encode();
     datagram(1, 2, Alive(Record::read(&record).expect("the record was just encoded")))
 }
 
-pub(super) fn kv_put(key: &str) -> Command {
+pub(crate) fn kv_put(key: &str) -> Command {
     Command::Kv(vec![Write::put(key, "v")])
 }
 
-pub(super) const fn incarnation(epoch: u64, counter: u32) -> Incarnation {
+pub(crate) const fn incarnation(epoch: u64, counter: u32) -> Incarnation {
     Incarnation { epoch, counter }
 }
 
 /// Returns a member with this id, whose incarnation has epoch 1 and this counter.
-pub(super) fn member(id: u64, counter: u32, state: MemberState) -> Member<'static> {
+pub(crate) fn member(id: u64, counter: u32, state: MemberState) -> Member<'static> {
     Member {
         id: NodeId(id),
         name: Cow::Owned(format!("n{id}")),
@@ -223,12 +223,12 @@ pub(super) fn member(id: u64, counter: u32, state: MemberState) -> Member<'stati
 }
 
 impl Fixture {
-    pub(super) fn new(members: usize, check: &'static str) -> Self {
+    pub(crate) fn new(members: usize, check: &'static str) -> Self {
         Self::configured(members, check, |_| {})
     }
 
     /// Like [`new`](Self::new), with the changes that `configure` makes to the settings of all members.
-    pub(super) fn configured(
+    pub(crate) fn configured(
         members: usize,
         check: &'static str,
         configure: impl FnOnce(&mut Config),
@@ -244,58 +244,58 @@ impl Fixture {
         fixture
     }
 
-    pub(super) fn with_leases(members: usize, check: &'static str) -> Self {
+    pub(crate) fn with_leases(members: usize, check: &'static str) -> Self {
         Self::configured(members, check, |config| config.election.mode = ElectionMode::Lease)
     }
 
     /// Makes the check record its misses, and returns them through the audit.
-    pub(super) fn grades(&self) -> Audit {
+    pub(crate) fn grades(&self) -> Audit {
         self.checks.audit.tolerate_misses();
         self.checks.audit()
     }
 
-    pub(super) fn bounds(&self) -> Bounds {
+    pub(crate) fn bounds(&self) -> Bounds {
         *self.checks.bounds()
     }
 
-    pub(super) fn observes(&mut self, event: &Happening<'_>) -> &mut Self {
+    pub(crate) fn observes(&mut self, event: &Happening<'_>) -> &mut Self {
         let result = self.checks.observe(event, &self.cluster);
         self.violation = self.violation.take().or(result.err());
         self
     }
 
-    pub(super) fn ends(&mut self) -> &mut Self {
+    pub(crate) fn ends(&mut self) -> &mut Self {
         let result = self.checks.conclude(&self.cluster);
         self.violation = self.violation.take().or(result.err());
         self
     }
 
-    pub(super) fn after(&mut self, duration: Duration) -> &mut Self {
+    pub(crate) fn after(&mut self, duration: Duration) -> &mut Self {
         self.cluster.now = self.cluster.now + duration;
         self
     }
 
-    pub(super) fn after_secs(&mut self, seconds: u64) -> &mut Self {
+    pub(crate) fn after_secs(&mut self, seconds: u64) -> &mut Self {
         self.after(Duration::from_secs(seconds))
     }
 
     /// Waits until the members must agree.
-    pub(super) fn settles(&mut self) -> &mut Self {
+    pub(crate) fn settles(&mut self) -> &mut Self {
         self.after(self.bounds().agreement)
     }
 
-    pub(super) fn starts(&mut self, node: Node) -> &mut Self {
+    pub(crate) fn starts(&mut self, node: Node) -> &mut Self {
         let index = self.cluster.nodes.len();
         self.cluster.nodes.push(Some(node));
         self.observes(&Happening::Started { node: Index::new(index) }).joins(index)
     }
 
-    pub(super) fn joins(&mut self, index: usize) -> &mut Self {
+    pub(crate) fn joins(&mut self, index: usize) -> &mut Self {
         self.receives_command(index, &Command::Join { seeds: vec![virtual_addr(1), virtual_addr(2)] })
     }
 
     /// Starts a second process with the id of process `index`.
-    pub(super) fn cloned(&mut self, index: usize) -> &mut Self {
+    pub(crate) fn cloned(&mut self, index: usize) -> &mut Self {
         let duplicate = self.cluster.nodes[index].clone().expect("only a running process is duplicated");
         let id = duplicate.id();
         let index = self.cluster.nodes.len();
@@ -303,29 +303,29 @@ impl Fixture {
         self.observes(&Happening::Cloned { node: Index::new(index), id }).joins(index)
     }
 
-    pub(super) fn receives_command(&mut self, node: usize, command: &Command) -> &mut Self {
+    pub(crate) fn receives_command(&mut self, node: usize, command: &Command) -> &mut Self {
         self.observes(&Happening::Command { node: Index::new(node), command })
     }
 
-    pub(super) fn answers(&mut self, node: usize, answer: Result<Answer, Rejected>) -> &mut Self {
+    pub(crate) fn answers(&mut self, node: usize, answer: Result<Answer, Rejected>) -> &mut Self {
         self.observes(&Happening::Answered { node: Index::new(node), answer: &answer })
     }
 
     /// Process `node` receives a KV write, and accepts it with the timestamp 7.
-    pub(super) fn writes_kv(&mut self, node: usize, command: &Command) -> &mut Self {
+    pub(crate) fn writes_kv(&mut self, node: usize, command: &Command) -> &mut Self {
         let answer = Answer::Kv { version: Version { epoch: 7, number: 0 }, replaced: 0 };
         self.receives_command(node, command).answers(node, Ok(answer))
     }
 
     /// Makes the node of a process execute a command. The check observes neither the command nor its notices.
-    pub(super) fn executes(&mut self, index: usize, command: Command) -> &mut Self {
+    pub(crate) fn executes(&mut self, index: usize, command: Command) -> &mut Self {
         let node = self.cluster.nodes[index].as_mut().expect("only a running process executes a command");
         node.handle(Event::Command(command), self.cluster.now);
         self.handles(index)
     }
 
     /// Makes each process report all members that it does not know yet as Up.
-    pub(super) fn all_members_up(&mut self) -> &mut Self {
+    pub(crate) fn all_members_up(&mut self) -> &mut Self {
         for observer in 0..self.cluster.nodes.len() {
             for id in 1..=self.cluster.nodes.len() as u64 {
                 if id != observer as u64 + 1 && !self.cluster.views.contains_key(&(observer, NodeId(id))) {
@@ -337,12 +337,12 @@ impl Fixture {
     }
 
     /// Makes `observer` report a change of member `id` at its first incarnation, and updates its view.
-    pub(super) fn reports(&mut self, observer: usize, change: MemberChange, id: u64) -> &mut Self {
+    pub(crate) fn reports(&mut self, observer: usize, change: MemberChange, id: u64) -> &mut Self {
         self.reports_at(observer, change, id, 0)
     }
 
     /// Like [`reports`](Self::reports), at this incarnation counter.
-    pub(super) fn reports_at(
+    pub(crate) fn reports_at(
         &mut self,
         observer: usize,
         change: MemberChange,
@@ -381,40 +381,40 @@ impl Fixture {
     }
 
     /// Sets the state of a member in the view of `observer`, without a notice.
-    pub(super) fn shows(&mut self, observer: usize, id: u64, state: MemberState) -> &mut Self {
+    pub(crate) fn shows(&mut self, observer: usize, id: u64, state: MemberState) -> &mut Self {
         self.cluster.views.insert((observer, NodeId(id)), state);
         self
     }
 
-    pub(super) fn hides_for_bad_link(&mut self, observer: usize, id: u64) -> &mut Self {
+    pub(crate) fn hides_for_bad_link(&mut self, observer: usize, id: u64) -> &mut Self {
         self.cluster.bad_link = Some(NodeId(id));
         self.reports(observer, MemberChange::Down, id)
     }
 
-    pub(super) fn has_root_hash(&mut self, node: usize, root: u64) -> &mut Self {
+    pub(crate) fn has_root_hash(&mut self, node: usize, root: u64) -> &mut Self {
         self.cluster.roots.insert(node, root);
         self
     }
 
-    pub(super) fn notices(&mut self, node: usize, notice: &Notice<'_>) -> &mut Self {
+    pub(crate) fn notices(&mut self, node: usize, notice: &Notice<'_>) -> &mut Self {
         self.observes(&Happening::Notice { node: Index::new(node), notice })
     }
 
     /// Replaces the node of a process.
-    pub(super) fn sets_node(&mut self, index: usize, node: Node) -> &mut Self {
+    pub(crate) fn sets_node(&mut self, index: usize, node: Node) -> &mut Self {
         self.cluster.nodes[index] = Some(node);
         self.handles(index)
     }
 
     /// Writes a slot, and makes it durable.
-    pub(super) fn writes_slot(&mut self, node: usize, slot: Slot, content: &str) -> &mut Self {
+    pub(crate) fn writes_slot(&mut self, node: usize, slot: Slot, content: &str) -> &mut Self {
         let node = Index::new(node);
         self.observes(&Happening::Storing { node, slot, serial: 1 });
         self.cluster.disks.entry(node).or_default().insert(slot, content.into());
         self.observes(&Happening::Durable { node, slot, serial: 1 })
     }
 
-    pub(super) fn crashes(&mut self, node: usize) -> &mut Self {
+    pub(crate) fn crashes(&mut self, node: usize) -> &mut Self {
         self.cluster.nodes[node] = None;
         self.cluster.views.retain(|(observer, _), _| *observer != node);
         self.cluster.cached.retain(|(holder, _)| *holder != node);
@@ -422,77 +422,77 @@ impl Fixture {
     }
 
     /// Restarts a process in this epoch, with an empty disk.
-    pub(super) fn restarts(&mut self, index: usize, epoch: u64) -> &mut Self {
+    pub(crate) fn restarts(&mut self, index: usize, epoch: u64) -> &mut Self {
         self.restarts_with(index, epoch, Memory::Amnesia)
     }
 
-    pub(super) fn restarts_with(&mut self, index: usize, epoch: u64, memory: Memory) -> &mut Self {
+    pub(crate) fn restarts_with(&mut self, index: usize, epoch: u64, memory: Memory) -> &mut Self {
         let node = node(index as u64 + 1, epoch, self.checks.config.clone());
         self.cluster.nodes[index] = Some(node);
         self.observes(&Happening::Restarted { node: Index::new(index), memory })
     }
 
-    pub(super) fn pauses(&mut self, node: usize) -> &mut Self {
+    pub(crate) fn pauses(&mut self, node: usize) -> &mut Self {
         self.cluster.paused.insert(node);
         self.observes(&Happening::Paused { node: Index::new(node) })
     }
 
-    pub(super) fn resumes(&mut self, node: usize) -> &mut Self {
+    pub(crate) fn resumes(&mut self, node: usize) -> &mut Self {
         self.cluster.paused.remove(&node);
         self.observes(&Happening::Resumed { node: Index::new(node) })
     }
 
-    pub(super) fn moves(&mut self, node: usize) -> &mut Self {
+    pub(crate) fn moves(&mut self, node: usize) -> &mut Self {
         self.observes(&Happening::Moved { node: Index::new(node), addr: virtual_addr(node as u64 + 100) })
     }
 
     /// Changes the address of a process without informing that process or any other.
-    pub(super) fn moves_silently(&mut self, node: usize) -> &mut Self {
+    pub(crate) fn moves_silently(&mut self, node: usize) -> &mut Self {
         self.cluster.silently_moved.insert(node);
         self.moves(node)
     }
 
-    pub(super) fn handles(&mut self, node: usize) -> &mut Self {
+    pub(crate) fn handles(&mut self, node: usize) -> &mut Self {
         self.observes(&Happening::Handled { node: Index::new(node) })
     }
 
     /// Stops the node of a process without a notice.
-    pub(super) fn stops(&mut self, node: usize) -> &mut Self {
+    pub(crate) fn stops(&mut self, node: usize) -> &mut Self {
         self.cluster.stopped.insert(node);
         self.handles(node)
     }
 
     /// Disables the detection of overdue timers, so that a test need not tick its nodes.
-    pub(super) const fn without_timers(&mut self) -> &mut Self {
+    pub(crate) const fn without_timers(&mut self) -> &mut Self {
         self.cluster.ignores_timers = true;
         self
     }
 
-    pub(super) fn ticks(&mut self, node: usize) -> &mut Self {
+    pub(crate) fn ticks(&mut self, node: usize) -> &mut Self {
         self.observes(&Happening::Ticked { node: Index::new(node) })
     }
 
-    pub(super) fn partitions(&mut self, a: usize, b: usize) -> &mut Self {
+    pub(crate) fn partitions(&mut self, a: usize, b: usize) -> &mut Self {
         self.cluster.blocked_links.extend([(a, b), (b, a)]);
         let cut = Partition::Pair { a: Index::new(a), b: Index::new(b) };
         self.observes(&Happening::CutMade { id: CutId(1), cut: &cut })
     }
 
-    pub(super) fn heals(&mut self) -> &mut Self {
+    pub(crate) fn heals(&mut self) -> &mut Self {
         for _ in 0..core::mem::take(&mut self.cluster.blocked_links).len() / 2 {
             self.observes(&Happening::Healed { id: CutId(1) });
         }
         self
     }
 
-    pub(super) fn sends(&mut self, from: usize, bytes: &[u8]) -> &mut Self {
+    pub(crate) fn sends(&mut self, from: usize, bytes: &[u8]) -> &mut Self {
         let to: SocketAddr = virtual_addr(1);
         let fate = Fate::Carried { arrives: self.cluster.now, copies: 1, damaged: false };
         self.observes(&Happening::Sent { from: Index::new(from), to, port: BRUIT_PORT, bytes, fate })
     }
 
     /// Makes a spoofer impersonate a process. Datagrams from `Fixture::sends` go to the spoofer's address.
-    pub(super) fn is_spoofed(&mut self, name: usize, bytes: &[u8]) -> &mut Self {
+    pub(crate) fn is_spoofed(&mut self, name: usize, bytes: &[u8]) -> &mut Self {
         let name = Index::new(name);
         let from = virtual_addr(1);
         let to = virtual_addr(2);
@@ -500,7 +500,7 @@ impl Fixture {
         self.observes(&Happening::Forged { name, from, to, bytes, fate })
     }
 
-    pub(super) fn delivers(&mut self, from: usize, to: usize, bytes: &[u8]) -> &mut Self {
+    pub(crate) fn delivers(&mut self, from: usize, to: usize, bytes: &[u8]) -> &mut Self {
         let from = Index::new(from);
         let to = Index::new(to);
         let sent = self.cluster.now;
@@ -508,30 +508,30 @@ impl Fixture {
     }
 
     /// Sets the shortest delay of all links.
-    pub(super) fn has_link_delay(&mut self, delay: Duration) -> &mut Self {
+    pub(crate) fn has_link_delay(&mut self, delay: Duration) -> &mut Self {
         self.cluster.delay_min = delay;
         self
     }
 
     /// Sets the traffic statistics of the network.
-    pub(super) fn has_traffic(&mut self, traffic: Traffic) -> &mut Self {
+    pub(crate) fn has_traffic(&mut self, traffic: Traffic) -> &mut Self {
         self.cluster.traffic = Some(traffic);
         self
     }
 
     /// Sets the loss of all links.
-    pub(super) fn loses_datagrams(&mut self, loss_ppm: u32) -> &mut Self {
+    pub(crate) fn loses_datagrams(&mut self, loss_ppm: u32) -> &mut Self {
         self.cluster.loss_ppm = loss_ppm;
         self.network_changes()
     }
 
-    pub(super) fn network_changes(&mut self) -> &mut Self {
+    pub(crate) fn network_changes(&mut self) -> &mut Self {
         self.observes(&Happening::NetworkChanged)
     }
 
     /// Asserts that the check has reported a violation that contains this text.
     #[track_caller]
-    pub(super) fn assert_violation(&self, expected: &str) {
+    pub(crate) fn assert_violation(&self, expected: &str) {
         let violation = self.violation.as_ref().expect("the check should have reported a violation");
         assert_eq!(violation.check, self.id, "{violation}");
         assert!(violation.text.contains(expected), "{violation}");
@@ -539,7 +539,7 @@ impl Fixture {
 
     /// Asserts that the check has reported no violation.
     #[track_caller]
-    pub(super) fn assert_passes(&self) {
+    pub(crate) fn assert_passes(&self) {
         if let Some(violation) = &self.violation {
             panic!("{violation}");
         }

@@ -4,7 +4,7 @@
 //! - A few messages are delayed: they arrive at any later time, repeatedly, or never. The others arrive
 //!   immediately.
 //! - A successor inherits no summary, the acknowledged one, the latest one, or its maximum with older ones.
-//!   The model in `election/summary_model.rs` checks that the voters never report less.
+//!   The model in `election/tests/summary_model.rs` checks that the voters never report less.
 //! - A leader that resigns first applies further unlocks, but grants and confirms nothing (rule E35).
 //! - A former leader computes its final summary at any later time, and may repeat its grants (rule E37).
 //! - An old leader, of a release without summaries, ignores TTLs and grants without an acknowledgement.
@@ -16,13 +16,13 @@ use std::vec::Vec;
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-use super::client::{LockRequest, ResponseOutcome};
-use super::counters::Reservation;
-use super::table::{LockTable, Requester};
 use crate::api::config::ElectionConfig;
 use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
+use crate::coordination::locks::client::{LockRequest, ResponseOutcome};
+use crate::coordination::locks::counters::Reservation;
+use crate::coordination::locks::table::{LockTable, Requester};
 use crate::wire::{LockEntry, LockOp, LockSummary};
 
 const LEASE: Duration = Duration::from_secs(12);

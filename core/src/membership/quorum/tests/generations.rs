@@ -6,16 +6,16 @@ mod restored_data;
 use std::string::ToString;
 use std::vec::Vec;
 
-use super::tests::voters;
-use super::{QuorumState, Reason, Roster, RosterChange, RosterVersion, Tally};
+use super::voters;
 use crate::api::action::Notice;
 use crate::api::command::{Command, Write};
 use crate::api::config::Config;
 use crate::api::error::Rejected;
 use crate::api::life::{Life, Lives};
 use crate::base::id::{NodeId, Slot};
-use crate::lan::{Lan, addr, boot};
+use crate::membership::quorum::{QuorumState, Reason, Roster, RosterChange, RosterVersion, Tally};
 use crate::node::Node;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{HeldRoster, Kind, Message, Swim};
 
 type Slots = Vec<(Slot, Vec<u8>)>;
@@ -161,7 +161,7 @@ fn restored_roster_takes_effect_only_when_voters_of_its_generation_return() {
     };
     assert_eq!(lan.notices_of(1, missing), [["node-2"]], "the notice names the missing voters");
 
-    let add = RosterChange::Add { id: NodeId(3), seat: super::Seat::new("node-3") };
+    let add = RosterChange::Add { id: NodeId(3), seat: crate::membership::quorum::Seat::new("node-3") };
     let refused = lan.refused(1, Command::ChangeRoster(add));
     assert_eq!(refused, Rejected::RosterSleeps(Tally { up: 1, voters: 2 }));
 

@@ -8,8 +8,8 @@ use super::{Slots, as_archived, cluster, config, voters};
 use crate::api::action::Notice;
 use crate::api::command::{Command, Write};
 use crate::base::id::{NodeId, Slot};
-use crate::lan::{Lan, addr, boot};
 use crate::membership::quorum::RosterChange;
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{Kind, describe};
 
 /// Longer than `quorum.timeout`.

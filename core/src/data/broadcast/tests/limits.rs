@@ -3,9 +3,6 @@
 use core::time::Duration;
 use std::vec::Vec;
 
-use super::incomplete;
-use super::log::cache::NewMessage;
-use super::queue::Transmission;
 use crate::api::action::Action;
 use crate::api::command::{Broadcast, Command, Write};
 use crate::api::config::Config;
@@ -15,7 +12,10 @@ use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::{
     ERRANDS_MAX, FRAGMENT_BYTES, FRAGMENTS_MAX, MISSING_MAX, QUEUE_MAX, TOPIC_BYTES_MAX,
 };
-use crate::lan::{Lan, addr, with_ctx};
+use crate::data::broadcast::incomplete;
+use crate::data::broadcast::log::cache::NewMessage;
+use crate::data::broadcast::queue::Transmission;
+use crate::tests::lan::{Lan, addr, with_ctx};
 use crate::wire::{
     self, AckCount, Content, ForwardTask, Gossip, Header, Item, Message, Progress, Publish, RingArc,
     encode_broadcast_item, encode_item,

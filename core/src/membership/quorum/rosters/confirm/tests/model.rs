@@ -9,7 +9,7 @@
 use std::collections::HashSet;
 use std::vec::Vec;
 
-use super::is_confirmed_by;
+use crate::membership::quorum::rosters::confirm::is_confirmed_by;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rule {

@@ -2,15 +2,15 @@
 
 use bruit_core::Time;
 
-use super::history::{Add, History, Moment, Read};
+use crate::bench::history::{Add, History, Moment, Read};
 
-pub(super) struct HistoryBuilder {
+pub(crate) struct HistoryBuilder {
     history: History,
     millis: u64,
 }
 
 impl HistoryBuilder {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { history: History::default(), millis: 0 }
     }
 
@@ -19,13 +19,13 @@ impl HistoryBuilder {
     }
 
     /// Advances the clock by `millis` milliseconds.
-    pub(super) fn wait(mut self, millis: u64) -> Self {
+    pub(crate) fn wait(mut self, millis: u64) -> Self {
         self.millis += millis;
         self
     }
 
     /// Adds a broadcast that is acknowledged.
-    pub(super) fn add(mut self, element: u64) -> Self {
+    pub(crate) fn add(mut self, element: u64) -> Self {
         let invoked = self.moment();
         let ok = self.moment();
         self.history.adds.push(Add { element, invoked, ok: Some(ok) });
@@ -33,17 +33,17 @@ impl HistoryBuilder {
     }
 
     /// Adds a broadcast that is not acknowledged.
-    pub(super) fn failed_add(mut self, element: u64) -> Self {
+    pub(crate) fn failed_add(mut self, element: u64) -> Self {
         let invoked = self.moment();
         self.history.adds.push(Add { element, invoked, ok: None });
         self
     }
 
-    pub(super) fn read(self, node: usize, elements: &[u64]) -> Self {
+    pub(crate) fn read(self, node: usize, elements: &[u64]) -> Self {
         self.push_read(node, elements, false)
     }
 
-    pub(super) fn final_read(self, node: usize, elements: &[u64]) -> Self {
+    pub(crate) fn final_read(self, node: usize, elements: &[u64]) -> Self {
         self.push_read(node, elements, true)
     }
 
@@ -55,7 +55,7 @@ impl HistoryBuilder {
         self
     }
 
-    pub(super) fn history(self) -> History {
+    pub(crate) fn history(self) -> History {
         self.history
     }
 }

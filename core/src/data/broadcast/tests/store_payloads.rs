@@ -7,7 +7,7 @@ use crate::api::action::Notice;
 use crate::api::command::{Broadcast, Command, Write};
 use crate::api::config::Config;
 use crate::base::id::NodeId;
-use crate::lan::{Lan, addr, boot};
+use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 
 /// Three members with a cache of 256 KiB.

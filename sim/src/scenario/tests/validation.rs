@@ -1,7 +1,7 @@
 //! Scenarios and fault plans refuse the same values, with the same message.
 
-use super::Scenario;
 use crate::faults::Plan;
+use crate::scenario::Scenario;
 
 fn scenario(step: &str) -> Scenario {
     let text = format!("name = 'x'\nabout = 'y'\nnodes = 3\nfor = '9s'\nstep = [{{ at = '1s', {step} }}]");

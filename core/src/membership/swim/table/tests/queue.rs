@@ -1,6 +1,6 @@
 //! The order in which queued updates are sent.
 
-use super::*;
+use crate::membership::swim::table::*;
 
 const CLAIM: Claim = Claim::new(Incarnation::first(1), MemberState::Alive);
 
