@@ -85,6 +85,31 @@ fn aged_test_passes_more_names_than_the_nodes_remember() {
 }
 
 #[test]
+fn link_rate_delays_a_message_by_its_transmission_time() {
+    /// Records the longest time that a broadcast took to arrive.
+    #[derive(Debug, Default)]
+    struct Stopwatch(Duration);
+    impl App for Stopwatch {
+        fn notice(&mut self, notice: Notice<'_>, cx: &mut Context<'_>) {
+            if let Notice::Delivered { topic, .. } = notice {
+                let sent = millis(topic.parse().expect("the topic is a time"));
+                self.0 = self.0.max(cx.wall_clock().saturating_sub(sent));
+            }
+        }
+    }
+
+    // 1,000 bytes take 125 ms at 64 kbit/s, and 1 ms at 8,000 kbit/s.
+    for (kbit, is_slow) in [(64, true), (8_000, false)] {
+        let test = check(Stopwatch::default).seeds(0..1).faults([]).link_rate(kbit);
+        test.workload(|_, cx| drop(cx.broadcast(cx.wall_clock().as_millis().to_string(), vec![0; 1_000])))
+            .finally("the delay matches the rate", move |cluster| {
+                cluster.apps().any(|watch| watch.0 >= millis(125)) == is_slow
+            })
+            .run();
+    }
+}
+
+#[test]
 fn application_panic_is_reported_with_location() {
     #[derive(Debug)]
     struct Panicking;

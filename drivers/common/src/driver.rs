@@ -672,25 +672,4 @@ impl fmt::Debug for LastWrites {
 }
 
 #[cfg(test)]
-mod tests {
-    use bruit_core::Config;
-
-    use super::*;
-
-    fn settings() -> Settings {
-        Settings::new("one", "127.0.0.1:7000".parse().expect("an address"), Config::local("test"))
-    }
-
-    #[test]
-    fn a_stopped_driver_rejects_commands() {
-        let Started { mut driver, mut notices, .. } = settings().start().expect("starts");
-        let mut out = Outbox::new();
-        drop(driver.stop());
-
-        let answer = driver.step(Event::Command(Command::Join { seeds: vec![] }), &mut out);
-        assert_eq!(answer, Some(Err(Rejected::Stopped)));
-        assert_eq!(driver.step(Event::Tick, &mut out), None);
-        assert!(out.is_empty());
-        assert_eq!(notices.recv(), None);
-    }
-}
+mod tests;

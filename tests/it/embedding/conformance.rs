@@ -74,6 +74,7 @@ impl Probe {
         cx.command(Command::SetTags(tags)).expect(callback);
 
         cx.lock(callback).expect(callback);
+        assert!(cx.lock("").is_err() && cx.lock_for("brief", Duration::ZERO).is_err(), "{callback}");
         cx.lock_for("withdrawn", Duration::from_secs(5)).expect(callback);
         cx.unlock("withdrawn").expect(callback);
 

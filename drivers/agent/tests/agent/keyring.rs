@@ -121,7 +121,7 @@ fn encryption_is_enabled_and_disabled_without_a_restart() {
 
     a.signal("INT");
     b.wait("the end", |line| {
-        assert_ne!(line["event"], "down", "no member was marked down");
+        assert_ne!(line["event"], "down", "a member was marked down: {line}");
         line["event"] == "left" && line["member"]["name"] == "a"
     });
 }
