@@ -287,7 +287,8 @@ impl RegisterState {
                 alloc::format!("waiting for {}; check the process, its network and its disk", names(ids))
             }
             Self::LeaderSilent(leader) => alloc::format!(
-                "waiting for {}: this leader has not responded in time; check its process, and the network to it",
+                "waiting for {}: this leader has not responded in time; check its process, its load, and the \
+                 network to it",
                 name_of(*leader)
             ),
             Self::NeedsRecovery(ids) => alloc::format!(

@@ -39,7 +39,7 @@ impl<'a> Operation<'a> {
         let name = quoted(member);
         let found = self.poll(&format!("{name} has not joined yet"), find);
         found.ok_or_else(|| {
-            format!("{name} is not running, or cannot be reached; check its name, and start it").into()
+            format!("{name} is not running, or cannot be reached; check its name with `bruit members`").into()
         })
     }
 
