@@ -115,6 +115,11 @@ fn encryption_is_enabled_and_disabled_without_a_restart() {
     listed(&a, &[(&id, 2)]);
     listed(&b, &[(&id, 2)]);
 
+    // The agents reload at different times, so both must accept unencrypted traffic before one drops the key.
+    write(&format!("{key}unsealed\n"));
+    listed(&a, &[(&id, 2), ("unsealed", 2)]);
+    listed(&b, &[(&id, 2), ("unsealed", 2)]);
+
     write("unsealed\n");
     listed(&a, &[("unsealed", 2)]);
     assert!(a.cli_ok(&["ping", "b"]).contains("responded in"));
