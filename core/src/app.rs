@@ -63,7 +63,7 @@ pub trait App: fmt::Debug + 'static {
         let _ = cx;
     }
 
-    /// Called when a datagram from another application arrives; see [`Context::send`].
+    /// Called when a datagram from a client or another member's application arrives; see [`Context::send`].
     fn datagram(&mut self, from: SocketAddr, port: Port, bytes: &[u8], cx: &mut Context<'_>) {
         let _ = (from, port, bytes, cx);
     }
@@ -75,8 +75,9 @@ pub trait App: fmt::Debug + 'static {
 
     /// Called for the shutdown signal: `Host::shutdown`, or a simulated rolling restart.
     ///
-    /// Finish your work and send [`Command::Leave`], now or later. The process exits when its node has left,
-    /// or is killed after 30 s. The default leaves immediately, with a limit of 5 s.
+    /// Finish your work and send [`Command::Leave`], now or later. The member stops when it has left, or
+    /// without a leave after 30 s. The default starts a leave of at most 5 s. A held lock delays the leave, so
+    /// stop its work and call [`Context::unlock`] first.
     fn on_shutdown(&mut self, cx: &mut Context<'_>) {
         // Ignore a rejection, which means that the node is not running or is already leaving.
         drop(cx.command(Command::Leave { within: Duration::from_secs(5) }));

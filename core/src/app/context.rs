@@ -314,7 +314,7 @@ impl<'a> Context<'a> {
     }
 
     /// Sends a datagram to another application. It may be lost, delayed, duplicated or corrupted. Do not rely
-    /// on its encryption.
+    /// on its encryption. Do not use port 0, which belongs to the node.
     ///
     /// **To the address of a known member**, the nodes carry it to [`App::datagram`], and a reply to `from`
     /// returns in the same way. That needs release 0.1.7 on both sides, and at most `mtu` less 97 bytes. A

@@ -36,7 +36,8 @@ impl App for Lobby {
                 Ok(format!("{} online; topic: {}", cx.node().kv().list("online/").count(), self.topic))
             }
             ("next", _) if self.waiting.len() < WAITING_MAX => return self.waiting.push(client),
-            _ => Ok("error: unknown request, or too many clients".into()),
+            ("next", _) => Ok("error: too many clients".into()),
+            _ => return, // two lobbies would otherwise answer each other's replies forever
         };
 
         let reply = result.unwrap_or_else(|rejected| format!("error: {rejected}"));

@@ -5,8 +5,9 @@ use mio::{Events, Interest, Poll, Token, Waker, net::UdpSocket};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     tracing_subscriber::fmt::init();
-    let sigterm = Arc::new(AtomicBool::new(false));
-    signal_hook::flag::register(signal_hook::consts::SIGTERM, sigterm.clone())?;
+    let stop = Arc::new(AtomicBool::new(false));
+    signal_hook::flag::register(signal_hook::consts::SIGTERM, stop.clone())?;
+    signal_hook::flag::register(signal_hook::consts::SIGINT, stop.clone())?;
     let builder = Builder::from_env()?;
     let clients = std::env::args().nth(1).ok_or("usage: lobby CLIENT_ADDR")?.parse()?;
 
@@ -25,7 +26,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         for (port, socket) in (0..).zip(&sockets) {
             host.receive(Port(port), |buffer| socket.recv_from(buffer))?;
         }
-        if sigterm.load(Ordering::Relaxed) {
+        if stop.load(Ordering::Relaxed) {
             host.shutdown();
         }
         host.handle_timeout();
