@@ -139,9 +139,12 @@ impl Store {
 
     pub(super) fn on_withheld_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if let Some(withheld) = &mut self.withheld {
-            for replicas in [&mut withheld.incoming, &mut withheld.copies] {
-                replicas.retain(|owner, _| peers.receiver(*owner).is_some());
-            }
+            withheld.incoming.retain(|owner, _| peers.receiver(*owner).is_some());
+
+            // A copy is not requested again while its entries are shown, so it must last as long as they do.
+            withheld.copies.retain(|owner, copy| {
+                self.maps.get(owner).is_some_and(|shown| shown.map.withheld_epoch == Some(copy.map.epoch))
+            });
         }
         self.request_missing_withheld(REQUESTS_PER_INTERVAL, peers, cx);
         self.arm_withheld(cx);

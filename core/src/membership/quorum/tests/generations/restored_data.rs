@@ -317,3 +317,16 @@ fn a_withheld_map_passes_a_broken_link_without_its_deleted_keys() {
     assert!(node.quorum().sleeps());
     assert_eq!(node.store().map(NodeId(5), "").count(), 39);
 }
+
+#[test]
+fn a_copy_of_a_withheld_map_survives_an_absence_of_its_owner() {
+    let (mut lan, disk) = minority_with_a_broken_link();
+    lan.side.insert(5, 1);
+    lan.run(30_000);
+    assert!(!lan.nodes[&6].is_live(NodeId(5)));
+
+    lan.side.clear();
+    lan.start_beside(7, 6, disk);
+    lan.run(60_000);
+    assert_eq!(lan.nodes[&7].store().map(NodeId(5), "").count(), 40);
+}
