@@ -65,7 +65,7 @@ use wall_clock::WallClockWatch;
 
 /// The maximum number of queued datagrams that must be sent from a fresh port. See
 /// [`Driver::take_sends_anew`].
-const SENDS_ANEW_MAX: usize = 64;
+const FRESH_PORT_SENDS_MAX: usize = 64;
 /// The maximum number of addresses queued for [`Driver::take_batch_receivers`]. Datagrams to any further
 /// address are sent one by one.
 const BATCH_RECEIVERS_MAX: usize = 256;
@@ -111,16 +111,20 @@ pub(crate) struct Lifecycle {
 /// What the event loop must know, besides the datagrams, when it next sends.
 #[derive(Debug, Default)]
 struct Sends {
-    anew: Vec<SendAnew>,
+    from_fresh_port: Vec<SendAnew>,
     /// The destinations to which several datagrams may be sent in one batch.
     batch_receivers: Vec<SocketAddr>,
 }
 
 impl Sends {
     fn collect(&mut self, node: &Node) {
-        let capacity = SENDS_ANEW_MAX.saturating_sub(self.anew.len());
+        let capacity = FRESH_PORT_SENDS_MAX.saturating_sub(self.from_fresh_port.len());
         let sends = node.sends_anew().take(capacity);
-        self.anew.extend(sends.map(|(to, bytes, again)| SendAnew { to, bytes: bytes.to_vec(), again }));
+        self.from_fresh_port.extend(sends.map(|(to, bytes, again)| SendAnew {
+            to,
+            bytes: bytes.to_vec(),
+            again,
+        }));
 
         let capacity = BATCH_RECEIVERS_MAX.saturating_sub(self.batch_receivers.len());
         self.batch_receivers.extend(node.batch_receivers().take(capacity));
@@ -460,7 +464,7 @@ impl Driver {
     /// Takes the datagrams that must be sent from a fresh port. A UDP driver should call this after each
     /// event. Datagrams that are not taken count as lost.
     pub fn take_sends_anew(&mut self) -> Vec<SendAnew> {
-        std::mem::take(&mut self.sends.anew)
+        std::mem::take(&mut self.sends.from_fresh_port)
     }
 
     /// Takes the destinations to which several datagrams may be sent in one batch. The list is valid for the
