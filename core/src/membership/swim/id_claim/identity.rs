@@ -284,15 +284,19 @@ impl Identity {
     ///
     /// Until this process `has_joined`, it has published nothing that could be accused, so the update
     /// concerns a predecessor. Afterwards, a report that the id is alive at a higher incarnation may concern
-    /// a running process, which is challenged first.
+    /// a running process, which is challenged first. So may a suspicion, once a challenge has timed out: a
+    /// duplicate on a lossy link is suspected in every epoch, and must not bypass the backoff.
     pub(in crate::membership::swim) fn on_update_without_boot(
         &mut self,
         reported: Incarnation,
-        is_accusation: bool,
+        state: MemberState,
         has_joined: bool,
         now: Time,
     ) -> Reaction {
-        if reported > self.incarnation && has_joined && !is_accusation {
+        let is_accusation = state != MemberState::Alive;
+        let may_be_running = !is_accusation || (state.is_live() && self.jumps_above(UNKNOWN_BOOT) > 0);
+
+        if reported > self.incarnation && has_joined && may_be_running {
             self.start_challenge(UNKNOWN_BOOT, reported, Route::default(), now);
             Reaction::Nothing
         } else if reported > self.incarnation {

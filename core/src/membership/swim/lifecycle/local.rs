@@ -324,11 +324,10 @@ impl Membership {
 
     /// Handles an update about this node's id that does not identify a process.
     pub(in crate::membership::swim) fn on_update_without_boot(&mut self, reported: Claim, cx: &mut Ctx<'_>) {
-        let is_accusation = reported.state != MemberState::Alive;
         let has_joined = self.join_targets.joined;
         let reaction = self.members.local.identity.on_update_without_boot(
             reported.incarnation,
-            is_accusation,
+            reported.state,
             has_joined,
             cx.now,
         );

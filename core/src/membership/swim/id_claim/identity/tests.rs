@@ -3,6 +3,7 @@
 mod model;
 
 use super::*;
+use MemberState::{Alive, Down, Suspect};
 
 const NOW: Time = Time::from_secs(100);
 
@@ -19,14 +20,7 @@ fn identity(epoch: u64, boot: u64) -> Identity {
 /// Returns an update with another process's record at address 2.
 fn record(rank: Rank, incarnation: Incarnation) -> UpdateWithBoot {
     let route = Route { addr: Some(addr(2)), via: None };
-    UpdateWithBoot {
-        boot: rank.boot,
-        incarnation,
-        rank: Some(rank),
-        state: MemberState::Alive,
-        differs: true,
-        route,
-    }
+    UpdateWithBoot { boot: rank.boot, incarnation, rank: Some(rank), state: Alive, differs: true, route }
 }
 
 fn junior(epoch: u64) -> UpdateWithBoot {
@@ -66,28 +60,28 @@ fn report_duplicate(identity: &mut Identity, is_signed: bool, now: Time) {
     let reaction = if is_signed {
         identity.on_update_with_boot(update, addr(1), now)
     } else {
-        identity.on_update_without_boot(update.incarnation, false, true, now)
+        identity.on_update_without_boot(update.incarnation, Alive, true, now)
     };
     assert_eq!(reaction, Reaction::Nothing);
 }
 
 #[test]
 fn process_refutes_only_accusations_about_its_current_incarnation() {
-    let check = |epoch, counter, is_accusation, has_joined, expected| {
+    let check = |epoch, counter, state, has_joined, expected| {
         let reported = Incarnation { epoch, counter };
-        let reaction = identity(5, 1).on_update_without_boot(reported, is_accusation, has_joined, NOW);
-        assert_eq!(reaction, expected, "{reported} {is_accusation} {has_joined}");
+        let reaction = identity(5, 1).on_update_without_boot(reported, state, has_joined, NOW);
+        assert_eq!(reaction, expected, "{reported} {state:?} {has_joined}");
     };
 
-    check(5, 0, true, true, Reaction::Refute);
-    check(5, 0, false, true, Reaction::Nothing);
-    check(4, 9, true, true, Reaction::Nothing);
-    check(5, 1, true, true, Reaction::Jump(Incarnation { epoch: 5, counter: 1 }));
-    check(6, 0, true, true, Reaction::Jump(Incarnation::first(6)));
-    check(6, 0, false, false, Reaction::Jump(Incarnation::first(6)));
+    check(5, 0, Suspect, true, Reaction::Refute);
+    check(5, 0, Alive, true, Reaction::Nothing);
+    check(4, 9, Suspect, true, Reaction::Nothing);
+    check(5, 1, Suspect, true, Reaction::Jump(Incarnation { epoch: 5, counter: 1 }));
+    check(6, 0, Suspect, true, Reaction::Jump(Incarnation::first(6)));
+    check(6, 0, Alive, false, Reaction::Jump(Incarnation::first(6)));
 
     // Before the first contact, an accusation cannot be about this process (rule A1).
-    check(5, 0, true, false, Reaction::Jump(Incarnation::first(5)));
+    check(5, 0, Suspect, false, Reaction::Jump(Incarnation::first(5)));
 }
 
 // Rule A1.
@@ -95,7 +89,7 @@ fn process_refutes_only_accusations_about_its_current_incarnation() {
 fn live_duplicate_is_challenged_before_the_local_epoch_is_raised() {
     let mut identity = identity(5, 1);
     let reported = Incarnation::first(6);
-    assert_eq!(identity.on_update_without_boot(reported, false, true, NOW), Reaction::Nothing);
+    assert_eq!(identity.on_update_without_boot(reported, Alive, true, NOW), Reaction::Nothing);
 
     let nonce = ask(&mut identity, NOW, 41);
     let smaller = Rank { seniority: 1, draws: 0, boot: 8 };
@@ -112,6 +106,22 @@ fn live_duplicate_is_challenged_before_the_local_epoch_is_raised() {
         }
     };
     assert_eq!((jump_epoch, now.since(NOW)), (Step::Jump(reported), CHALLENGE_TIMEOUT));
+}
+
+// Rule A2b.
+#[test]
+fn suspicions_of_a_duplicate_do_not_bypass_the_backoff() {
+    let mut identity = identity(5, 1);
+    let mut now = NOW;
+    report_duplicate(&mut identity, true, now);
+    time_out(&mut identity, &mut now);
+
+    for wait_secs in [4, 16] {
+        let above = Incarnation::first(identity.incarnation().epoch + 1);
+        assert_eq!(identity.on_update_without_boot(above, Down, true, now), Reaction::Jump(above));
+        assert_eq!(identity.on_update_without_boot(above, Suspect, true, now), Reaction::Nothing);
+        assert_eq!(time_out(&mut identity, &mut now), wait_secs);
+    }
 }
 
 #[test]
@@ -170,7 +180,7 @@ fn process_is_not_stopped_by_reports_of_its_dead_predecessors() {
     let mut identity = identity(1, 4);
     let mut now = NOW;
     for (boot, epoch) in [(9, 3), (8, 5), (9, 7), (2, 9)] {
-        let update = UpdateWithBoot { boot, rank: None, state: MemberState::Suspect, ..senior(epoch) };
+        let update = UpdateWithBoot { boot, rank: None, state: Suspect, ..senior(epoch) };
         assert_eq!(identity.on_update_with_boot(update, addr(1), now), Reaction::Nothing);
 
         loop {
@@ -274,7 +284,7 @@ fn reseeded_clone_waits_for_the_longest_timeout_before_challenging_the_original(
 fn accusation_that_names_the_process_is_refuted_only_once() {
     let mut identity = identity(5, 1);
     let own = record(identity.rank(), identity.incarnation());
-    let accusation = UpdateWithBoot { state: MemberState::Suspect, differs: false, ..own };
+    let accusation = UpdateWithBoot { state: Suspect, differs: false, ..own };
     assert_eq!(identity.on_update_with_boot(accusation, addr(1), NOW), Reaction::Refute);
 
     identity.advance();
