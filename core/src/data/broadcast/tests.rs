@@ -501,6 +501,25 @@ fn anti_entropy_ignores_a_sender_that_is_known_only_from_disk() {
 
 // Rule A1.
 #[test]
+fn restarted_sender_raises_its_epoch_if_only_its_seen_set_has_a_higher_one() {
+    let persist_seen = PersistSeen::Every(Duration::from_secs(1));
+    let config = config(BroadcastConfig { persist_seen, ..BroadcastConfig::relay() });
+    let previous_epoch = 1 << 40;
+    let mut lan = Lan::new(0);
+    lan.start(boot(1, previous_epoch), &config);
+    lan.send_text(1, "a");
+    lan.run(3_000);
+
+    lan.stored.retain(|(_, slot, ..)| *slot == Slot::SeenSet);
+    lan.start(lan.boot_from_disk(1), &config);
+    lan.start(boot(2, 1), &config);
+    lan.run(15_000);
+    assert!(lan.nodes[&1].incarnation().epoch > previous_epoch);
+    assert!(lan.has_converged());
+}
+
+// Rule A1.
+#[test]
 fn restarted_sender_raises_its_epoch_if_a_peer_remembers_a_higher_one() {
     let broadcast = BroadcastConfig {
         persist_seen: PersistSeen::Every(Duration::from_secs(1)),
