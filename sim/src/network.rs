@@ -437,6 +437,11 @@ impl Network {
         self.partitions.connected(now, from, to)
     }
 
+    /// Returns since when a link has not been [connected](Self::connected), or `None` if it is.
+    pub(crate) fn blocked_since(&self, now: Time, from: Index, to: Index) -> Option<Time> {
+        self.partitions.blocked_since(now, from, to)
+    }
+
     /// Returns the shortest time that a datagram from `from` to `to` can take.
     pub(crate) fn delay_min(&self, from: Index, to: Index) -> Duration {
         Duration::from_nanos(self.profiles[self.profile(from, to)].delay_min)

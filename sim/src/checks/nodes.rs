@@ -71,6 +71,10 @@ pub trait Nodes {
         let _ = (from, to);
         true
     }
+    /// Returns since when no datagram [passes](Self::passes) from `from` to `to`, or `None` if datagrams do.
+    fn blocked_since(&self, from: Index, to: Index) -> Option<Time> {
+        (!self.passes(from, to)).then_some(Time::ZERO)
+    }
     /// Returns whether some processes can never reach each other, because they have no addresses in a common
     /// network.
     fn is_parted(&self) -> bool {
@@ -247,6 +251,10 @@ impl<P: Process> Nodes for Cluster<P> {
 
     fn passes(&self, from: Index, to: Index) -> bool {
         self.connected(from, to)
+    }
+
+    fn blocked_since(&self, from: Index, to: Index) -> Option<Time> {
+        self.network.blocked_since(self.now, from, to)
     }
 
     fn is_parted(&self) -> bool {

@@ -401,6 +401,13 @@ impl Partitions {
         !self.active.iter().any(|partition| partition.affects(from, to))
     }
 
+    /// Returns when the oldest partition that drops all datagrams from `from` to `to` last started to do so.
+    pub(super) fn blocked_since(&self, now: Time, from: Index, to: Index) -> Option<Time> {
+        let complete =
+            self.active.iter().filter(|partition| partition.gray.is_none() && partition.affects(from, to));
+        complete.filter_map(|partition| partition.blocking_since(now)).min()
+    }
+
     pub(super) fn connected(&self, now: Time, from: Index, to: Index) -> bool {
         !self.active.iter().any(|partition| partition.gray.is_none() && partition.blocks(now, from, to))
     }
@@ -451,5 +458,8 @@ mod tests {
         let open: Vec<bool> =
             (10..20).map(|at| partitions.connected(Time::from_secs(at), Index(0), Index(1))).collect();
         assert_eq!(open, [false, false, true, true, true, false, false, true, true, true]);
+
+        let since = [11, 13, 16].map(|at| partitions.blocked_since(Time::from_secs(at), Index(0), Index(1)));
+        assert_eq!(since, [Some(Time::from_secs(10)), None, Some(Time::from_secs(15))]);
     }
 }

@@ -26,8 +26,10 @@ impl MajorityOnly {
         let bound =
             if is_end_of_run { cx.bounds.agreement } else { cx.bounds.completeness + cx.bounds.freeze };
         for members in cx.settled_sides(bound) {
-            // A gray partition ends a side, although the voters beyond it still respond.
-            let is_linked = |a: Index, b: Index| cx.nodes.passes(a, b) && cx.nodes.passes(b, a);
+            // A gray or flapping partition ends a side, although the voters beyond it respond at times.
+            let was_open =
+                |from, to| cx.nodes.blocked_since(from, to).is_none_or(|since| cx.at < since + bound);
+            let is_linked = |a: Index, b: Index| was_open(a, b) && was_open(b, a);
             let mut outsiders =
                 cx.world.indices().filter(|other| cx.runs(*other) && !members.contains(other));
             if !is_end_of_run && outsiders.any(|other| members.iter().any(|node| is_linked(*node, other))) {
