@@ -172,6 +172,9 @@ pub(crate) struct Election {
     is_in_first_run: bool,
     /// Until this time, the votes of the previous process may make this voter refuse the current leader.
     resumed_votes_until: Time,
+    /// Before this time, another process with this id may have voted under an unknown lease. `None` once this
+    /// voter has granted a lease, because a later increase elsewhere must not stop its renewals.
+    unknown_votes_before: Option<Time>,
     /// The end of the abstention of which the application was last notified.
     reported_abstention: Time,
     /// Whether this node is about to announce its leave.
@@ -280,6 +283,7 @@ impl Election {
             prior_state,
             is_in_first_run: true,
             resumed_votes_until: Time::ZERO,
+            unknown_votes_before: None,
             reported_abstention: Time::ZERO,
             is_leaving: false,
             release_due: Time::ZERO,

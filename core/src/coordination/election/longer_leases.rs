@@ -1,7 +1,8 @@
-//! The longer leases of other voters, whose locks a leader without a summary must outwait (rule E3).
+//! The longer leases of other voters. A restarted voter must outwait such a lease, and a leader without a
+//! summary its locks (rule E3).
 //!
 //! A voter that keeps its directory waits for its own former lease. A replaced or dropped voter cannot, so
-//! each possible leader watches the leases that the voters advertise.
+//! each voter watches the leases that the voters advertise.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -37,6 +38,9 @@ impl Election {
         let longest = voters().filter_map(|id| peers.grant_of(id)).max();
         let longest = longest.filter(|grant| *grant > cx.config.election.advertised_grant());
 
+        let may_lead = voters().filter(|id| peers.boot_of_left_member(*id).is_none());
+        self.adjust_abstention(may_lead.filter_map(|id| peers.grant_of(id)), cx);
+
         let known = &mut self.longer_leases;
         if let Some(grant) = longest.max(known.longest) {
             let processes: Vec<_> = voters().map(|id| (id, peers.boot_of(id))).collect();
@@ -46,5 +50,18 @@ impl Election {
             }
         }
         known.locks_end
+    }
+
+    /// Abstains until any of `grants` has expired that the predecessor may have given. The wait shrinks again
+    /// when the voter with the longer lease has left or was corrected, because its process no longer leads.
+    fn adjust_abstention(&mut self, grants: impl Iterator<Item = Duration>, cx: &Ctx<'_>) {
+        let Some(started) = self.unknown_votes_before else { return };
+        let settings = &cx.config.election;
+        let longer = grants.filter(|grant| *grant > settings.advertised_grant());
+        let until = started + longer.fold(self.stored_lease.abstention(settings), Duration::max);
+
+        if cx.now < until.max(self.acceptor.abstains_until) {
+            self.acceptor.abstains_until = until;
+        }
     }
 }

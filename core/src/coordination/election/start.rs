@@ -105,7 +105,7 @@ impl Election {
 
     pub(crate) fn declare_new_cluster(&mut self, now: Time) {
         self.prior_state = PriorState::Empty;
-        self.acceptor.abstains_until = now;
+        self.skip_abstention(now);
         self.id_ownership = IdOwnership::Continuous;
     }
 
@@ -133,7 +133,7 @@ impl Election {
     /// Skips the start-up waits, because this process is older than every lease and lock of its generation.
     pub(crate) fn on_founded(&mut self, now: Time) {
         self.is_in_first_run = false;
-        self.acceptor.abstains_until = now;
+        self.skip_abstention(now);
         if self.summary_store.summary().is_empty() {
             self.summary_store.assume(LockSummary::default().encode());
         }
@@ -147,7 +147,7 @@ impl Election {
             IdOwnership::Left(at) => at,
             IdOwnership::Continuous => return,
             IdOwnership::New => {
-                self.acceptor.abstains_until = cx.now + self.stored_lease.abstention(settings);
+                self.start_abstention(cx);
                 return self.apply_prior_state(cx);
             }
         };
@@ -164,9 +164,20 @@ impl Election {
         self.proposer.observe_round(floor);
 
         if !self.is_sole_voter() || absence > settings.lease * SAVED_SUMMARY_LEASES {
-            self.acceptor.abstains_until = cx.now + self.stored_lease.abstention(settings);
+            self.start_abstention(cx);
             self.summary_store.reset();
         }
+    }
+
+    fn start_abstention(&mut self, cx: &Ctx<'_>) {
+        // A disk with a ballot also has the lease under which it was cast.
+        self.unknown_votes_before = (!self.has_ballot()).then_some(cx.now);
+        self.acceptor.abstains_until = cx.now + self.stored_lease.abstention(&cx.config.election);
+    }
+
+    const fn skip_abstention(&mut self, now: Time) {
+        self.unknown_votes_before = None;
+        self.acceptor.abstains_until = now;
     }
 
     pub(crate) fn on_stopped(&mut self, now: Time) {
@@ -225,7 +236,7 @@ impl Election {
         let latest_reading = self.wall_clock.at(cx.now + predecessor.creation_delay);
         if stopped_at >= latest_reading.saturating_sub(valid_for) {
             self.summary_store.assume(predecessor.state.summary);
-            self.acceptor.abstains_until = cx.now;
+            self.skip_abstention(cx.now);
         }
     }
 
@@ -237,7 +248,7 @@ impl Election {
         let until = cx.now + grant.saturating_sub(pause);
 
         votes.resume(&mut self.acceptor, until);
-        self.acceptor.abstains_until = cx.now;
+        self.skip_abstention(cx.now);
         self.resumed_votes_until = until;
         self.summary_store.resume(predecessor.state.summary, until, pause.saturating_sub(grant));
     }

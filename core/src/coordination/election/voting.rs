@@ -142,6 +142,7 @@ impl Election {
 
         if vote_request.step == Step::Propose && vote.granted {
             self.resumed_votes_until = Time::ZERO;
+            self.unknown_votes_before = None;
             if request.is_forwarded && !peers.supports(owner.id, Capability::NEW_BOOT_AT_REJOIN) {
                 self.ignores_leaves_until = cx.now + times.whole;
             }

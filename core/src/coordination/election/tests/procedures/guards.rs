@@ -1,6 +1,7 @@
 //! The fresh evidence that a stop check, a recovery and a leader without a summary need.
 
 use std::string::{String, ToString as _};
+use std::vec::Vec;
 
 use super::*;
 use crate::membership::quorum::{Rule, Seat};
@@ -19,6 +20,10 @@ impl Cluster {
             let Notice::Administered { result, .. } = notice else { return None };
             Some(result.as_ref().map(|response| format!("{response:?}")).map_err(AdminError::to_string))
         })
+    }
+
+    fn leading_voters(&self) -> Vec<u64> {
+        (1..=3).filter(|id| self.lan.nodes[id].election().token(self.lan.now).is_some()).collect()
     }
 
     fn restart_as_earlier_release(&mut self, id: u64) {
@@ -168,7 +173,7 @@ fn voter_that_is_replaced_during_a_reduction_of_the_lease_causes_no_second_holde
         cluster.lan.stored.retain(|(id, ..)| *id != 2);
         cluster.start([2], fast);
         cluster.lan.command(1, Command::Lock("job".into()));
-        cluster.lan.run(4_000);
+        cluster.lan.run(8_000);
 
         // The wait must also outlast the short reservation of a claim, and a change of the leader.
         cluster.lan.side.insert(4, 1);
@@ -176,11 +181,61 @@ fn voter_that_is_replaced_during_a_reduction_of_the_lease_causes_no_second_holde
             [1, 2].into_iter().find(|id| cluster.lan.nodes[id].election().token(cluster.lan.now).is_some());
         let command = if is_claimed { Command::Stand } else { Command::Resign };
         cluster.lan.command(leader.expect("the shorter lease has a majority"), command);
-        cluster.lan.run(20_000);
+        cluster.lan.run(16_000);
         assert!(!cluster.holds(1));
         cluster.lan.run(5_000);
         assert!(cluster.holds(1) && !cluster.holds(4));
     }
+}
+
+// Rule E3.
+#[test]
+fn voter_that_is_replaced_during_a_reduction_of_the_lease_elects_no_second_leader() {
+    // After a second start, the new disk already shows the shorter lease.
+    for starts in [1, 2] {
+        let mut cluster = Cluster::running(3);
+        cluster.start([1], fast);
+        cluster.lan.run(35_000);
+        let former_leader = cluster.leading_voters()[0];
+        let replaced = if former_leader == 2 { 3 } else { 2 };
+
+        cluster.lan.stored.retain(|(id, ..)| *id != replaced);
+        for _ in 0..starts {
+            cluster.start([replaced], fast);
+            cluster.lan.run(200);
+        }
+        for _ in 0..80 {
+            cluster.lan.run(100);
+            assert!(cluster.leading_voters().len() <= 1);
+        }
+        assert!(matches!(cluster.leading_voters()[..], [leader] if leader != former_leader));
+    }
+}
+
+// Rule E3.
+#[test]
+fn one_voter_with_a_much_longer_lease_stalls_no_majority() {
+    let mut cluster = Cluster::running(3);
+    let wipe = |cluster: &mut Cluster| {
+        cluster.lan.stored.retain(|(id, ..)| *id != 2);
+        cluster.start([2], |_| {});
+    };
+    let has_leader = |cluster: &mut Cluster| {
+        cluster.lan.run(20_000);
+        cluster.leading_voters().len() == 1
+    };
+
+    wipe(&mut cluster);
+    assert!(has_leader(&mut cluster));
+    cluster.start([3], |start| start.config.election.lease = Duration::from_secs(600));
+    assert!(has_leader(&mut cluster), "voter 2 has voted since its start");
+    cluster.start([2], |_| {});
+    assert!(has_leader(&mut cluster), "its disk shows its lease");
+
+    wipe(&mut cluster);
+    assert!(!has_leader(&mut cluster), "it may have granted the longer lease");
+    cluster.start([3], |_| {});
+    assert!(has_leader(&mut cluster), "no process has that lease any more");
 }
 
 // Rule E28.
