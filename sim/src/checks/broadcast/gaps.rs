@@ -251,7 +251,7 @@ mod tests {
     use bruit_core::Notice;
     use bruit_core::broadcast::{Mark, Order, PersistSeen};
 
-    use crate::checks::tests::fixture::{FIRST, Fixture, mark, message};
+    use crate::checks::tests::fixture::{FIRST, Fixture, contact, mark, message};
     use crate::kernel::Memory;
 
     /// Returns a history in which process 0 has sent five messages, and process 1 has delivered `seqs`.
@@ -316,6 +316,16 @@ mod tests {
         history.all_members_up().broadcasts(0, 1, b"a").delivers_message(2, FIRST, b"a").caches(2, FIRST);
         history.after(poll / divisor);
         history
+    }
+
+    #[test]
+    fn loss_report_just_after_an_isolation_is_detected() {
+        let mut history = Fixture::new(2, "CB3");
+        history.all_members_up().after_secs(1).delivers(0, 1, &contact()).partitions(0, 1);
+        history.after_secs(1).broadcasts(0, 1, b"a").caches(0, FIRST);
+
+        history.after_secs(60).heals().delivers(0, 1, &contact()).after_secs(1);
+        history.reports_lost(1, 1, (1, 1)).assert_violation("as lost after only 1.0s");
     }
 
     #[test]

@@ -17,6 +17,7 @@ use bruit_core::{
 };
 
 use crate::base::Index;
+use crate::checks::dispatch::SAMPLED;
 use crate::checks::{Audit, Bounds, Checks, Nodes, Traffic};
 use crate::kernel::{Check, Happening, Memory, Violation};
 use crate::network::{BRUIT_PORT, CutId, Fate, Partition, forge};
@@ -236,7 +237,10 @@ impl Fixture {
         let mut config = config();
         configure(&mut config);
 
+        // The check gets only the events that a sweep would pass to it, so its tests fail if it needs more.
         let checks = Checks::new(&config, Duration::from_millis(30), 50_000).only(&[check]);
+        let checks = if SAMPLED.contains(&check) { checks } else { checks.sampled() };
+
         let mut fixture = Self { id: check, checks, cluster: FakeCluster::default(), violation: None };
         for id in 1..=members {
             fixture.starts(node(id as u64, 1, config.clone()));
