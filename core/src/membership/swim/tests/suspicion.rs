@@ -12,7 +12,7 @@ use crate::api::member::MemberChange;
 use crate::base::id::Incarnation;
 use crate::membership::quorum::{Roster, RosterChange, Seat};
 use crate::membership::swim::*;
-use crate::tests::lan::{Lan, addr, with_ctx};
+use crate::tests::lan::{Lan, addr, boot, with_ctx};
 use crate::wire::{self, Kind, Verdict};
 
 /// Returns the milliseconds until node `id`'s timer for a suspect fires.
@@ -515,7 +515,7 @@ fn flap_damping_reduces_down_notices() {
     let downs = |half_life: Duration, phase: u64| {
         let mut config = Config::lan("test");
         config.membership.flap_half_life = half_life;
-        let mut lan = Lan::with(6, &config);
+        let mut lan = cluster_without_link_flag(&config);
         lan.run(5_000 + phase);
 
         for _ in 0..12 {
@@ -546,6 +546,18 @@ pub(super) fn flap(lan: &mut Lan, millis: u64) {
     }
     lan.inbound_blocked.clear();
     lan.run(millis);
+}
+
+/// Starts six members. Member 3 reports no bad link, because rule B29 would take precedence over the damping.
+fn cluster_without_link_flag(config: &Config) -> Lan {
+    let mut unflagged = config.clone();
+    unflagged.membership.probation_returns = 0;
+
+    let mut lan = Lan::new(0);
+    for id in 1..=6 {
+        lan.start(boot(id, 1), if id == 3 { &unflagged } else { config });
+    }
+    lan
 }
 
 // Rule B14.
@@ -586,7 +598,7 @@ fn flapping_member_is_shown_as_down_until_stable() {
 #[ignore = "long"]
 fn flap_damping_ends_when_the_member_leaves_or_its_admission_is_decided() {
     let on_probation = || {
-        let mut lan = Lan::with(6, &Config::lan("test"));
+        let mut lan = cluster_without_link_flag(&Config::lan("test"));
         lan.run(5_000);
         for _ in 0..3 {
             flap(&mut lan, 5_000);
@@ -692,12 +704,18 @@ fn flap_damping_spares_a_voter_that_the_quorum_needs() {
 #[test]
 #[ignore = "long"]
 fn only_a_sample_of_a_large_cluster_sends_final_pings() {
-    let mut lan = Lan::new(120);
-    lan.run(8_000);
-    lan.nodes.remove(&7);
-    lan.run(10_000);
+    let [small, large] = [50, 120].map(|members| {
+        let mut lan = Lan::new(members);
+        lan.run(8_000);
+        lan.nodes.remove(&7);
+        lan.run(10_000);
 
-    let verdicts: u64 = lan.nodes.values().map(|node| node.stats().downs_declared).sum();
-    assert!(lan.nodes.values().all(|node| node.member_count() == 119));
-    assert!(verdicts < 50 && lan.undeliverable.len() < 700, "{verdicts}, {}", lan.undeliverable.len());
+        let verdicts: u64 = lan.nodes.values().map(|node| node.stats().downs_declared).sum();
+        assert!(lan.nodes.values().all(|node| node.member_count() == lan.nodes.len()));
+        assert!(verdicts < 50, "{verdicts} verdicts among {members} members");
+        lan.undeliverable.len()
+    });
+
+    // The counts include gossip. If all members sent final pings, the larger one would be twice the smaller.
+    assert!(large * 2 < small * 3, "the suspect was sent {small} and {large} datagrams");
 }
