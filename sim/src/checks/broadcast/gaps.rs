@@ -117,6 +117,7 @@ impl Gaps {
         if is_premature
             && let Some(holder) = cx.world.indices().find(has_message)
             && !cx.is_excused(cx.duplicate(id.origin).or_else(|| Self::superseded_epoch(node, id, cx)))
+            && !cx.is_excused(Exemption::ClosedEpoch.when(is_displaced(id.origin, cx)))
         {
             let searched = cx.at.since(silence.end);
             return cx
@@ -197,6 +198,19 @@ impl Gaps {
         }
         Ok(())
     }
+}
+
+/// Returns whether so many processes have departed after a sender that its tombstone may be retired. That ends
+/// the search for its messages (rule B11).
+fn is_displaced(origin: NodeId, cx: &CheckContext<'_>) -> bool {
+    let departure = |node: Index| cx.world.left(node).or(cx.world.crashed(node));
+    let Some(departed) = cx.world.processes(origin).iter().map(|node| departure(*node)).min().flatten()
+    else {
+        return false;
+    };
+
+    let later = cx.world.indices().filter_map(departure).filter(|at| *at > departed);
+    later.count() >= cx.config.membership.tombstones_max as usize
 }
 
 /// Returns whether a message may be skipped without a loss report. That is the case if it predates the
