@@ -48,6 +48,10 @@ fn elected_cluster_with(
     config_of: impl Fn(NodeId) -> Config + Send + Sync + 'static,
 ) -> Result<(Lan, u32), Violation> {
     let checks = Checks::new(config, ROUND_TRIP, DECLARED_LOSS_PPM).only(&["CE1", "CE2"]);
+    // Voters without a stored ballot wait for the longest lease among them (rule E3).
+    let leases = (1..=members).map(|id| config_of(NodeId(id.into())).election.lease);
+    let added_wait = leases.max().unwrap_or_default().saturating_sub(config.election.lease);
+
     let mut lan = Lan::with_checks(seed, config, move |boot| config_of(boot.id), checks)?;
     lan.sim.spawn_many(members)?;
     lan.until_converged(secs(60))?;
@@ -58,7 +62,7 @@ fn elected_cluster_with(
             .expect("any member may create the first roster");
     }
 
-    lan.until(secs(15), |cluster| cluster.leaders().next().is_some())?;
+    lan.until(secs(15) + added_wait, |cluster| cluster.leaders().next().is_some())?;
     lan.sim.run_for(secs(1))?;
     let leader = lan.sim.cluster().leaders().next().expect("the member is the leader");
     Ok((lan, leader.0))
