@@ -235,6 +235,7 @@ impl<F: FileId> Queue<F> {
     }
 
     /// Blocks for this time, or until the queue is closed.
+    #[cfg(feature = "udp")]
     pub(crate) fn pause(&self, time: Duration) {
         drop(self.changed.wait_timeout_while(self.lock(), time, |pending| !pending.closed));
     }
