@@ -52,8 +52,8 @@ impl Election {
         known.locks_end
     }
 
-    /// Abstains until any of `grants` has expired that the predecessor may have given. The wait shrinks again
-    /// when the voter with the longer lease has left or was corrected, because its process no longer leads.
+    /// Abstains for the longest of `grants`, because the predecessor may have given that one. The wait shrinks
+    /// when the voter with that lease leaves or restarts with a shorter one, because either ends its leadership.
     fn adjust_abstention(&mut self, grants: impl Iterator<Item = Duration>, cx: &Ctx<'_>) {
         let Some(started) = self.unknown_votes_before else { return };
         let settings = &cx.config.election;

@@ -170,7 +170,7 @@ impl Election {
     }
 
     fn start_abstention(&mut self, cx: &Ctx<'_>) {
-        // A disk with a ballot also has the lease under which it was cast.
+        // A disk with a ballot also has its lease, unless a release before 0.1.6 wrote it (rule E3).
         self.unknown_votes_before = (!self.has_ballot()).then_some(cx.now);
         self.acceptor.abstains_until = cx.now + self.stored_lease.abstention(&cx.config.election);
     }
