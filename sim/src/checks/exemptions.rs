@@ -118,7 +118,7 @@ exemptions! {
         /// The receiver has delivered a message from a later epoch of the sender (rule C1).
         LaterEpoch,
         /// The receiver knows two later epochs of the sender, which close the earlier ones (rule C1). So does the
-        /// departure of `tombstones_max` members after the sender (rule B11).
+        /// departure of so many members that the sender's tombstone is displaced (rule B11).
         ClosedEpoch,
         /// A member is behind a NAT, whose idle mappings expire.
         Nat,

@@ -21,6 +21,8 @@ use crate::kernel::{Check, Happening, Violation};
 
 /// A member accepts messages from this many epochs of each sender (rule C1).
 const EPOCHS_OPEN: usize = 2;
+/// However low `tombstones_max` is, a member spreads this many tombstones, up to `members_max` (rule B11).
+const SPREADING_MIN: u32 = 1_024;
 
 /// Checks that gaps are reported, and a message reported as lost is never delivered (CB3). The check inspects
 /// each delivery, each loss report, and each node's final high-water marks.
@@ -209,8 +211,13 @@ fn is_displaced(origin: NodeId, cx: &CheckContext<'_>) -> bool {
         return false;
     };
 
-    let later = cx.world.indices().filter_map(departure).filter(|at| *at > departed);
-    later.count() >= cx.config.membership.tombstones_max as usize
+    // Departed members count against the spreading limit, and all members against the size of the table.
+    let settings = &cx.config.membership;
+    let spreading_max = settings.tombstones_max.max(settings.members_max.min(SPREADING_MIN));
+    let later = cx.world.indices().filter_map(departure).filter(|at| *at > departed).count();
+    let members = cx.world.indices().filter(|node| cx.nodes.is_member(*node)).count();
+    later >= spreading_max as usize
+        || later + members >= (settings.members_max + settings.tombstones_max) as usize
 }
 
 /// Returns whether a message may be skipped without a loss report. That is the case if it predates the
