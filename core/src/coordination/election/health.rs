@@ -40,6 +40,10 @@ impl Health {
     }
 
     pub(super) fn set_vacant(&mut self, is_vacant: bool, now: Time) {
+        // A wait can end early (rule E3). One that continues is announced again in the next election.
+        if self.vacant_since.is_some() && !is_vacant {
+            self.announced_until = Time::ZERO;
+        }
         self.vacant_since = is_vacant.then(|| self.vacant_since.unwrap_or(now));
     }
 
@@ -52,5 +56,25 @@ impl Health {
         let since = self.vacant_since?;
         let unexplained = now.since(since.max(abstains_until).max(self.announced_until));
         (unexplained >= lease * STALLED_AFTER_LEASES).then(|| now.since(since))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn announced_wait_does_not_hide_the_stall_of_a_later_election() {
+        let lease = Duration::from_secs(5);
+        let after = |leases: u32| Time::ZERO + lease * leases;
+        let mut health = Health::default();
+
+        health.set_vacant(true, after(0));
+        health.on_wait_announced(after(100));
+        assert_eq!(health.stall(Time::ZERO, lease, after(5)), None);
+
+        health.set_vacant(false, after(6));
+        health.set_vacant(true, after(10));
+        assert_eq!(health.stall(Time::ZERO, lease, after(15)), Some(lease * 5));
     }
 }
