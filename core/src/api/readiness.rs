@@ -38,8 +38,8 @@ pub enum Readiness {
     /// See [`Notice::Unstored`](crate::Notice::Unstored). A voter with `election.durable` also reports this
     /// until the first write after its start is confirmed.
     Unstored(Slot),
-    /// The member is a voter, and abstains for one lease period after its start. Stopping another voter now
-    /// could leave the leader without a majority.
+    /// The member is a voter, and abstains after its start, usually for one lease period. Stopping another voter
+    /// now could leave the leader without a majority.
     Abstaining,
     /// The member is a voter, and does not count towards the majority of the [registers](crate::registers)
     /// yet, or has not caught up since its start. Stopping another voter now could make them unavailable.

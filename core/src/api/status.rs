@@ -16,7 +16,7 @@ use crate::base::id::NodeId;
 pub struct StartupWait {
     /// What may still be valid.
     pub reason: WaitReason,
-    /// The longest time that the wait can still last.
+    /// The longest time that the wait can still last, unless a voter with a longer lease appears.
     pub remaining: Duration,
     /// The former `election.lease`, if this voter abstains because that setting or `election.drift_ppm` was reduced.
     #[serde(default)]

@@ -1,4 +1,4 @@
-//! The longer leases of other voters. A restarted voter must outwait such a lease, and a leader without a
+//! The longer leases of other voters. A replaced voter must outwait such a lease, and a leader without a
 //! summary its locks (rule E3).
 //!
 //! A voter that keeps its directory waits for its own former lease. A replaced or dropped voter cannot, so
@@ -54,6 +54,7 @@ impl Election {
 
     /// Abstains for the longest of `grants`, because the predecessor may have given that one. The wait shrinks
     /// when the voter with that lease leaves or restarts with a shorter one, because either ends its leadership.
+    /// That assumes that the replaced processes have stopped.
     fn adjust_abstention(&mut self, grants: impl Iterator<Item = Duration>, cx: &Ctx<'_>) {
         let Some(started) = self.unknown_votes_before else { return };
         let settings = &cx.config.election;

@@ -147,7 +147,8 @@ impl Election {
             IdOwnership::Left(at) => at,
             IdOwnership::Continuous => return,
             IdOwnership::New => {
-                self.start_abstention(cx);
+                // A disk with a ballot also has its lease, unless a release before 0.1.6 wrote it.
+                self.start_abstention(self.has_ballot(), cx);
                 return self.apply_prior_state(cx);
             }
         };
@@ -164,14 +165,14 @@ impl Election {
         self.proposer.observe_round(floor);
 
         if !self.is_sole_voter() || absence > settings.lease * SAVED_SUMMARY_LEASES {
-            self.start_abstention(cx);
+            // A stand-in may have voted from its own disk, under another lease.
+            self.start_abstention(false, cx);
             self.summary_store.reset();
         }
     }
 
-    fn start_abstention(&mut self, cx: &Ctx<'_>) {
-        // A disk with a ballot also has its lease, unless a release before 0.1.6 wrote it (rule E3).
-        self.unknown_votes_before = (!self.has_ballot()).then_some(cx.now);
+    fn start_abstention(&mut self, knows_former_lease: bool, cx: &Ctx<'_>) {
+        self.unknown_votes_before = (!knows_former_lease).then_some(cx.now);
         self.acceptor.abstains_until = cx.now + self.stored_lease.abstention(&cx.config.election);
     }
 
@@ -283,7 +284,7 @@ impl Election {
         }
     }
 
-    /// Notifies the application once of each period in which this voter abstains.
+    /// Notifies the application of each period in which this voter abstains, and again if its end moves.
     pub(crate) fn report_abstention(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let until = self.acceptor.abstains_until;
         if cx.now < until

@@ -17,7 +17,7 @@ use crate::wire::{
     Capability, Election as ElectionMessage, LeaseAsk, LeaseTrailer, LeaseVote, Message, Step,
 };
 
-/// Only a voter whose lease was reduced refuses for longer than this penalty of a crashed leader.
+/// Only a voter that outwaits a longer lease refuses for longer than this penalty of a crashed leader.
 const USUAL_WAIT_GRANTS_MAX: u32 = 2;
 
 /// A request that this voter has received.

@@ -214,7 +214,7 @@ fn voter_that_is_replaced_during_a_reduction_of_the_lease_elects_no_second_leade
 
 // Rule E3.
 #[test]
-fn one_voter_with_a_much_longer_lease_stalls_no_majority() {
+fn much_longer_lease_delays_only_a_voter_that_may_have_granted_it() {
     let mut cluster = Cluster::running(3);
     let wipe = |cluster: &mut Cluster| {
         cluster.lan.stored.retain(|(id, ..)| *id != 2);
@@ -236,6 +236,21 @@ fn one_voter_with_a_much_longer_lease_stalls_no_majority() {
     assert!(!has_leader(&mut cluster), "it may have granted the longer lease");
     cluster.start([3], |_| {});
     assert!(has_leader(&mut cluster), "no process has that lease any more");
+}
+
+// Rule E3.
+#[test]
+fn voter_that_rejoins_outwaits_a_longer_lease_of_a_stand_in() {
+    let mut cluster = Cluster::running(3);
+    cluster.lan.command(2, Command::Leave { within: Duration::from_secs(5) });
+    cluster.lan.run(15_000);
+    cluster.start([3], |start| start.config.election.lease = Duration::from_secs(30));
+
+    cluster.lan.command(2, Command::Join { seeds: vec![addr(1)] });
+    cluster.lan.run(25_000);
+    assert!(cluster.leading_voters().is_empty());
+    cluster.lan.run(20_000);
+    assert_eq!(cluster.leading_voters().len(), 1);
 }
 
 // Rule E28.
