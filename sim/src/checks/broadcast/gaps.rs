@@ -119,7 +119,7 @@ impl Gaps {
         if is_premature
             && let Some(holder) = cx.world.indices().find(has_message)
             && !cx.is_excused(cx.duplicate(id.origin).or_else(|| Self::superseded_epoch(node, id, cx)))
-            && !cx.is_excused(Exemption::ClosedEpoch.when(is_displaced(id.origin, cx)))
+            && !cx.is_excused(Exemption::ClosedEpoch.when(is_displaced(id.origin, silence.start, cx)))
         {
             let searched = cx.at.since(silence.end);
             return cx
@@ -202,22 +202,24 @@ impl Gaps {
     }
 }
 
-/// Returns whether so many processes have departed after a sender that its tombstone may be retired. That ends
-/// the search for its messages (rule B11).
-fn is_displaced(origin: NodeId, cx: &CheckContext<'_>) -> bool {
+/// Returns whether a sender has departed among so many others that its tombstone may be retired. That ends the
+/// search for its messages (rule B11).
+///
+/// All departures during the node's silence count. It may declare those members down only after its return,
+/// which makes their tombstones newer than the sender's.
+fn is_displaced(origin: NodeId, silent_since: Time, cx: &CheckContext<'_>) -> bool {
     let departure = |node: Index| cx.world.left(node).or(cx.world.crashed(node));
-    let Some(departed) = cx.world.processes(origin).iter().map(|node| departure(*node)).min().flatten()
-    else {
+    if cx.world.processes(origin).iter().any(|node| departure(*node).is_none()) {
         return false;
-    };
+    }
 
     // Departed members count against the spreading limit, and all members against the size of the table.
     let settings = &cx.config.membership;
     let spreading_max = settings.tombstones_max.max(settings.members_max.min(SPREADING_MIN));
-    let later = cx.world.indices().filter_map(departure).filter(|at| *at > departed).count();
+    let departed = cx.world.indices().filter_map(departure).filter(|at| *at > silent_since).count();
     let members = cx.world.indices().filter(|node| cx.nodes.is_member(*node)).count();
-    later >= spreading_max as usize
-        || later + members >= (settings.members_max + settings.tombstones_max) as usize
+    departed > spreading_max as usize
+        || departed + members > (settings.members_max + settings.tombstones_max) as usize
 }
 
 /// Returns whether a message may be skipped without a loss report. That is the case if it predates the
