@@ -14,13 +14,21 @@ function unpack(text) {
 
 /** Reverses `separate_operands` in src/lib.rs. */
 function mergeOperands(bytes) {
-  const out = new Uint8Array(bytes.length - 4);
-  let code = 4, operand = 4 + new DataView(bytes.buffer).getUint32(0, true), end = 0;
-  while (end < out.length) {
-    const byte = (out[end++] = bytes[code++]);
-    if (byte >= 0x20 && byte <= 0x22 && end < out.length) out[end++] = bytes[operand++];
+  const LOCAL_GET = 0x20, LOCAL_TEE = 0x22, GET_RECENT = 0x59, ESCAPE = 0x5b;
+  const out = [], codeEnd = 4 + new DataView(bytes.buffer).getUint32(0, true);
+  let code = 4, operand = codeEnd, recent = [0, 1];
+  const access = (opcode, local) => {
+    out.push(opcode, local);
+    if (local !== recent[0]) recent = [local, recent[0]];
+  };
+
+  while (code < codeEnd) {
+    const byte = bytes[code++];
+    if (byte >= LOCAL_GET && byte <= LOCAL_TEE && operand < bytes.length) access(byte, bytes[operand++]);
+    else if (byte >= GET_RECENT && byte < ESCAPE) access(LOCAL_GET, recent[byte - GET_RECENT]);
+    else out.push(byte === ESCAPE ? bytes[code++] : byte);
   }
-  return out;
+  return new Uint8Array(out);
 }
 
 /** The range decoder of LZMA. A model is an array of chances, each that of a bit 0, in 2048ths. */

@@ -18,7 +18,12 @@ const RADIX: u128 = 124;
 const GROUP: (usize, u32) = (13, 15);
 
 /// The WebAssembly opcodes `local.get`, `local.set` and `local.tee`.
-const LOCAL_OPCODES: RangeInclusive<u8> = 0x20..=0x22;
+const LOCAL_OPCODES: RangeInclusive<u8> = LOCAL_GET..=0x22;
+const LOCAL_GET: u8 = 0x20;
+/// These rare bytes stand for a `local.get` of the latest variable, and of the one before it.
+const GET_RECENT: [u8; 2] = [0x59, 0x5a];
+/// Precedes a byte of the input that equals itself or one of [`GET_RECENT`].
+const ESCAPE: u8 = 0x5b;
 
 /// Compresses the bytes in the `.lzma` format, without position bits, and encodes the result as text.
 ///
@@ -28,7 +33,7 @@ pub fn pack(bytes: &[u8]) -> io::Result<String> {
     let bytes = separate_operands(bytes);
 
     let mut options = LzmaOptions::with_preset(9);
-    (options.lc, options.lp, options.pb) = (6, 0, 0);
+    (options.lc, options.lp, options.pb) = (4, 0, 0);
     (options.dict_size, options.nice_len) = (1 << 21, 273);
     let mut writer = LzmaWriter::new_use_header(Vec::new(), &options, Some(bytes.len() as u64))?;
     writer.write_all(&bytes)?;
@@ -36,15 +41,32 @@ pub fn pack(bytes: &[u8]) -> io::Result<String> {
 }
 
 /// Moves the byte after each of the [`LOCAL_OPCODES`] to the end, so that code which differs only in its variables
-/// compresses better. The result starts with the number of the other bytes.
+/// compresses better. For the same reason, a read of a recent variable becomes one of [`GET_RECENT`]. The result
+/// starts with the number of bytes before the moved ones.
 fn separate_operands(bytes: &[u8]) -> Vec<u8> {
     let mut code = Vec::new();
     let mut operands = Vec::new();
+    let mut recent = [0, 1];
+
     let mut rest = bytes.iter().copied();
     while let Some(byte) = rest.next() {
-        code.push(byte);
-        if LOCAL_OPCODES.contains(&byte) {
-            operands.extend(rest.next());
+        if LOCAL_OPCODES.contains(&byte)
+            && let Some(local) = rest.next()
+        {
+            match recent.iter().position(|other| *other == local) {
+                Some(age) if byte == LOCAL_GET => code.push(GET_RECENT[age]),
+                _ => {
+                    code.push(byte);
+                    operands.push(local);
+                }
+            }
+            if local != recent[0] {
+                recent = [local, recent[0]];
+            }
+        } else if byte == ESCAPE || GET_RECENT.contains(&byte) {
+            code.extend([ESCAPE, byte]);
+        } else {
+            code.push(byte);
         }
     }
 

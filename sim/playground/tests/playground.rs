@@ -79,7 +79,10 @@ fn a_packed_module_is_unpacked_whole() {
         r#"process.stdout.write(unpack(require("fs").readFileSync(0, "utf8")));"#
     );
     let program = fs::read(env::current_exe().expect("it runs")).expect("it can be read");
-    for bytes in [&program[..1], b" ! ", &program[..10], &program[program.len() / 4..][..300_000]] {
+    let recent_and_escaped = b"!a b a aYZ[ Y ";
+    for bytes in
+        [&program[..1], b" ! ", recent_and_escaped, &program[..10], &program[program.len() / 4..][..300_000]]
+    {
         let text = pack(bytes).expect("memory takes it");
         assert!(text.bytes().all(|letter| letter.is_ascii() && !b"\0\n\r<".contains(&letter)));
         assert!(node(UNPACK, &[], &text) == bytes, "{} bytes", bytes.len());
