@@ -106,6 +106,7 @@ conformance! {
     registers::concurrent_register_updates_lose_no_increment,
     registers::abandoned_register_writes_beyond_the_limit_take_effect,
     registers::a_queued_register_request_times_out_without_a_leader,
+    registers::a_register_handle_shortens_the_timeout_of_a_queued_request,
     registers::an_update_that_always_conflicts_ends_without_a_change,
     registers::stopping_fails_the_waiting_register_requests,
     registers::registers_are_restored_from_the_state_directory_and_the_journal,

@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::task::{Context, Waker};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bruit_driver::journal;
 use bruit_tokio::core::limits::REGISTER_REQUESTS_MAX;
@@ -119,6 +119,16 @@ pub(crate) fn a_queued_register_request_times_out_without_a_leader(kinds: [Drive
 
     let error = call!(a, put("k", "v")).expect_err("there is no leader");
     assert_eq!(*error.kind(), RegisterErrorKind::Unavailable(RegisterState::NoLeader));
+}
+
+pub(crate) fn a_register_handle_shortens_the_timeout_of_a_queued_request(kinds: [DriverKind; 3]) {
+    let a = start_alone(kinds[0], options(&["a", "absent"]));
+    let started = Instant::now();
+    abandon_many_writes(&a);
+
+    let error = call!(a, within(Duration::from_millis(100)).put("k", "v")).expect_err("there is no leader");
+    assert_eq!(*error.kind(), RegisterErrorKind::Unavailable(RegisterState::NoLeader));
+    assert!(started.elapsed() < TIMEOUT, "the request has waited for the member's timeout");
 }
 
 pub(crate) fn stopping_fails_the_waiting_register_requests(kinds: [DriverKind; 3]) {
