@@ -165,6 +165,8 @@ const V0_1_5: Release =
     Release { commit: "6a0ba5b", options: &["--persistent-voters"], fence: 1_798_730_883_272_802_305 };
 const V0_1_6: Release =
     Release { commit: "714179a", options: &["--persistent-voters"], fence: 1_798_820_451_326_099_457 };
+const V0_1_7: Release =
+    Release { commit: "21a4de4", options: &["--persistent-voters"], fence: 1_798_881_432_345_509_889 };
 
 /// Starts these voters on their state directories of a release, with a new encryption key.
 fn start_voters<const N: usize>(release: &Release, dir: &Path, names: [&str; N]) -> [Agent; N] {
@@ -203,6 +205,11 @@ fn any_two_voters_of_0_1_5_restore_the_registers_the_fences_and_the_kv_store() {
 #[test]
 fn any_two_voters_of_0_1_6_restore_the_registers_the_fences_and_the_kv_store() {
     assert_any_two_voters_restore(&V0_1_6);
+}
+
+#[test]
+fn any_two_voters_of_0_1_7_restore_the_registers_the_fences_and_the_kv_store() {
+    assert_any_two_voters_restore(&V0_1_7);
 }
 
 fn assert_any_two_voters_restore(release: &Release) {
@@ -250,6 +257,11 @@ fn json_output_has_every_field_of_0_1_6() {
     assert_json_output_has_every_field(&V0_1_6);
 }
 
+#[test]
+fn json_output_has_every_field_of_0_1_7() {
+    assert_json_output_has_every_field(&V0_1_7);
+}
+
 fn assert_json_output_has_every_field(release: &Release) {
     let dir = tempfile::tempdir().expect("a directory");
     let [_a, _b, c] = &start_voters(release, dir.path(), ["a", "b", "c"]);
@@ -267,7 +279,7 @@ fn assert_json_output_has_every_field(release: &Release) {
         ("status", "status"),
     ]
     .into_iter()
-    .chain((release.commit == V0_1_6.commit).then_some(("schedules", "schedules")))
+    .chain([V0_1_6.commit, V0_1_7.commit].contains(&release.commit).then_some(("schedules", "schedules")))
     {
         let released = serde_json::from_slice(&output_of(release, &format!("{file}.json"))).expect("JSON");
         let args: Vec<_> = command.split(' ').chain(["--json"]).collect();
@@ -291,6 +303,11 @@ fn a_sole_voter_of_0_1_5_keeps_its_data() {
 #[test]
 fn a_sole_voter_of_0_1_6_keeps_its_data() {
     assert_sole_voter_keeps_its_data(&V0_1_6);
+}
+
+#[test]
+fn a_sole_voter_of_0_1_7_keeps_its_data() {
+    assert_sole_voter_keeps_its_data(&V0_1_7);
 }
 
 fn assert_sole_voter_keeps_its_data(release: &Release) {
