@@ -64,6 +64,8 @@ mod logs;
 mod machine;
 mod process;
 mod target;
+#[cfg(test)]
+mod tests;
 mod warnings;
 mod watchdog;
 

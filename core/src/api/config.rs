@@ -233,9 +233,8 @@ pub struct MembershipConfig {
     /// until it is stable. At most 8. With 0, returning members are always shown immediately, and this member
     /// neither reports nor hides a [bad link](crate::Node::has_bad_link).
     ///
-    /// The member is shown again after a period without suspicions. That period is the maximum suspicion
-    /// timeout, doubled for each counted return and capped at ten minutes. Only the view is affected: the
-    /// member is probed and receives broadcasts as usual (rule B14).
+    /// The member is shown again after about twelve probe intervals without a suspicion, which is ten seconds
+    /// with `lan`. Only the view is affected: the member is probed and receives broadcasts as usual (rule B14).
     ///
     /// Default 3 (not benchmarked), or 0 in memberlist. With 1, every member that has been Down once
     /// reappears late.

@@ -435,7 +435,7 @@ pub enum Rejected {
     CannotVote(NodeId),
     /// A recovery from a lost majority would take the vote from this voter, which is alive.
     VoterAlive(NodeId),
-    /// An application's datagram was dropped, because this node's probes are late or unanswered.
+    /// An application's datagram was dropped, because the acks of this node's probes are late.
     LinkCongested,
 }
 

@@ -14,6 +14,7 @@
 
 mod acceptor;
 mod ballot;
+mod handover;
 mod health;
 mod longer_leases;
 mod proposer;
@@ -54,6 +55,7 @@ use crate::transport::context::{Ctx, Signal};
 use crate::wire::Candidacy;
 use acceptor::Acceptor;
 use ballot::Ballot;
+use handover::Handovers;
 use health::Health;
 use longer_leases::LongerLeases;
 use proposer::{OPEN_REQUESTS_MAX, Proposer};
@@ -72,9 +74,6 @@ pub use read::View;
 
 /// A received round number may exceed the highest known round by at most this amount (rule A3).
 const ROUND_JUMP_MAX: u64 = 16 * LOCK_TOKENS;
-/// After a handover, this node does not stand for half a lease, so that it does not compete with its
-/// successor.
-const HANDOVER_PAUSE_DIVISOR: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Timer {
@@ -147,8 +146,7 @@ pub(crate) struct Election {
     pub(crate) is_impaired: bool,
     /// Whether this node may vote with its roster (rule E33).
     is_confirmed: bool,
-    /// Whether this node has handed over since it began to give up its vote.
-    has_retired: bool,
+    handovers: Handovers,
     /// The first ticket of the current roll call, and the time at which the roll call ends (rule E32).
     roll_call: Option<(u64, Time)>,
     acceptor: Acceptor,
@@ -228,6 +226,16 @@ struct LeaderInputs {
     max_round: u64,
 }
 
+/// A candidate's place in the order of the candidates. Earlier fields take precedence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    has_good_link: bool,
+    /// False for a recent leader that has not handed over its lease.
+    has_not_failed: bool,
+    priority: u32,
+    id: NodeId,
+}
+
 /// The other candidates in the local view.
 #[derive(Clone, Copy, Debug)]
 struct OtherCandidates {
@@ -270,7 +278,7 @@ impl Election {
             lacks_quorum: false,
             is_impaired: false,
             is_confirmed: true,
-            has_retired: false,
+            handovers: Handovers::default(),
             roll_call: None,
             acceptor: Acceptor::new(epoch.max(stored_ballot), abstains_until),
             proposer: Proposer::new(epoch.max(stored_ballot), ticket),
@@ -366,14 +374,21 @@ impl Election {
     }
 
     /// Returns the rank of a candidate. The highest-ranked candidate stands first (rules E11 and E27).
-    fn rank(&self, id: NodeId, candidacy: Candidacy) -> (bool, u32, NodeId) {
-        (!self.schedule.is_demoted(id), candidacy.priority, id)
+    fn rank(&self, id: NodeId, candidacy: Candidacy, peers: Peers<'_>, config: &Config) -> Rank {
+        // In bully mode the rank alone decides, so all releases must agree on it.
+        let has_flag = config.election.mode == ElectionMode::Lease && peers.reports_bad_link(id);
+        Rank {
+            has_good_link: !has_flag,
+            has_not_failed: !self.schedule.is_demoted(id),
+            priority: candidacy.priority,
+            id,
+        }
     }
 
     /// Finds the other candidates and the leader in the view. With leases, only voters can lead (rule E11).
     fn other_candidates(&self, peers: Peers<'_>, config: &Config) -> OtherCandidates {
         let mode = config.election.mode;
-        let local_rank = self.rank(self.me, self.candidacy);
+        let local_rank = self.rank(self.me, self.candidacy, peers, config);
         let is_running = peers.phase() == Phase::Running;
         let mut other_candidates =
             OtherCandidates { higher_candidates: 0, highest: None, leader: None, is_running };
@@ -387,7 +402,7 @@ impl Election {
         let all = (!uses_leases).then(|| peers.candidates());
 
         for (id, addr, candidacy) in voters.into_iter().flatten().chain(all.into_iter().flatten()) {
-            let rank = self.rank(id, candidacy);
+            let rank = self.rank(id, candidacy, peers, config);
             if candidacy.stands {
                 other_candidates.higher_candidates +=
                     u32::from(rank > local_rank) + 2 * u32::from(self.is_impaired);
@@ -584,38 +599,6 @@ impl Election {
         self.deadlines.clear();
         self.schedule.on_stepped_down(self.me);
         self.release(successor, Attempt::First, peers, cx);
-    }
-
-    /// Passes the lease to `successor`, and gives the other voters half a lease before this node stands
-    /// again.
-    pub(crate) fn hand_over(&mut self, successor: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        self.step_down_for(successor, peers, cx);
-        self.defer_until(cx.now + cx.config.election.lease / HANDOVER_PAUSE_DIVISOR, peers, cx);
-    }
-
-    /// Returns the successor of a leader that gives up its vote. If that leader removed its own vote, the
-    /// voters would drop their lock summaries just before the election (rule E18).
-    ///
-    /// It tries only once, because the successor may be unable to win.
-    pub(crate) fn try_retire(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<NodeId> {
-        let is_retiring = peers.gives_up_vote(self.me);
-        self.has_retired &= is_retiring;
-        if !is_retiring || self.has_retired || self.proposer.leads(cx.now).is_none() {
-            return None;
-        }
-
-        // The election needs this node's vote unless the others are a majority, and that vote needs its disk.
-        let others = self.electorate.voters.iter().filter(|id| peers.receiver(**id).is_some()).count();
-        if self.is_impaired && others < self.electorate.majority {
-            return None;
-        }
-
-        let staying = self.electorate.voters.iter().filter(|id| !peers.gives_up_vote(**id));
-        let candidates =
-            staying.filter_map(|id| peers.candidate(*id)).filter(|(_, _, candidacy)| candidacy.stands);
-        let (successor, ..) = candidates.max_by_key(|(id, _, candidacy)| self.rank(*id, *candidacy))?;
-        self.has_retired = true;
-        Some(successor)
     }
 
     /// Gives up the lease, because a fencing token is in use that this leader has not issued (rule E34).

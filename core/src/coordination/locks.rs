@@ -590,6 +590,14 @@ impl Locks {
         let follow_ups =
             entries.iter().filter(|entry| self.on_response(Time::from_nanos(sent), ttl, *entry, cx));
         let follow_ups: Vec<&str> = follow_ups.map(|entry| entry.name).collect();
+
+        if entries.has_yield_request() {
+            for entry in entries.iter() {
+                if let Some(request) = self.requests.get_mut(entry.name) {
+                    request.on_yield_request(entry.number, cx.now);
+                }
+            }
+        }
         self.send_paced(&follow_ups, peers, cx);
     }
 

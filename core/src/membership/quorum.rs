@@ -31,7 +31,7 @@ use crate::api::action::Notice;
 use crate::api::boot::{Boot, Phase};
 use crate::api::error::ConfigError;
 use crate::base::deadlines::{Deadlines, soonest};
-use crate::base::id::{MemberState, NodeId};
+use crate::base::id::NodeId;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
 use crate::membership::swim::Peers;
@@ -280,11 +280,14 @@ impl Quorum {
     }
 
     /// Returns the voters that report a bad link, if the other voters have no quorum (rule B29).
+    ///
+    /// A voter on probation counts as up. A member with a bad link puts healthy voters on probation, and would
+    /// otherwise believe that the quorum needs it.
     pub(crate) fn needed_despite_bad_link(&self, peers: Peers<'_>) -> Vec<NodeId> {
         let Some(roster) = &self.rosters.local.roster else { return Vec::new() };
         let has_flag = |id| peers.supports(id, Capability::BadLink);
         let is_up = |id| {
-            peers.shown_state(id).is_some_and(MemberState::is_live)
+            peers.is_live_despite_damping(id)
                 && peers.can_vote(id)
                 && !self.nodes.get(&id).is_some_and(TrackedNode::is_declared_down)
         };

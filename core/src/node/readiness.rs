@@ -70,9 +70,10 @@ impl Node {
     /// Returns whether a member's report of a [bad link](Self::bad_link) is in force. The member may be this
     /// one.
     ///
-    /// The others then show the member as Down. It is unready and hands over its shards, but keeps its vote,
-    /// lease and locks, and still receives broadcasts and writes. Reports are ignored if more than a quarter
-    /// of the members make one, and so is the report of a voter that the quorum needs (rule B29).
+    /// The others then show the member as Down. It is unready, and hands over its lease, its shards and
+    /// its singletons. It keeps its vote and its other locks, and still receives broadcasts and writes. Reports
+    /// are ignored if more than a quarter of the members make one, except for one report among three members.
+    /// So is the report of a voter that the quorum needs (rule B29).
     #[must_use]
     pub fn has_bad_link(&self, id: NodeId) -> bool {
         self.subsystems.membership.members.has_bad_link(id)

@@ -42,7 +42,7 @@ pub struct Verdict {
 
 /// Informs the receiver that the sender's entry for it has a higher incarnation, is not Alive, or names a
 /// different process. The receiver refutes this with a higher incarnation and responds with its record (rule
-/// A4). A receiver that was removed at its current incarnation stops (rule A7).
+/// A4). A receiver that was removed since its latest join stops (rule A7).
 ///
 /// A node sends each member at most one accusation per probe interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bruit_core::Rejected;
 use bruit_core::text::quoted;
 use bruit_driver::schedule::{Holder, Occurrence, Schedule, run_next};
-use bruit_driver::udp::TaskResult;
+use bruit_driver::udp::{SingletonUse, TaskResult};
 
 use crate::handle::Bruit;
 use crate::registers::Registers;
@@ -58,7 +58,8 @@ impl Bruit {
         }
 
         let job: Job = Arc::new(move |run| Box::pin(job(run)));
-        self.spawn_singleton(schedule.name().to_owned(), move |lock| {
+        let singleton = SingletonUse::for_schedule(&self.shared, schedule.name().to_owned())?;
+        self.spawn_supervisor(singleton, move |lock| {
             TaskHolder { lock, job: Arc::clone(&job) }.run_all(schedule.clone())
         })
     }
@@ -75,7 +76,7 @@ struct TaskHolder {
 
 impl TaskHolder {
     async fn run_all(self, schedule: Schedule) -> TaskResult {
-        while self.is_held() {
+        while self.is_held() && !self.should_yield() {
             run_next(&schedule, &self).await?;
         }
         Ok(())

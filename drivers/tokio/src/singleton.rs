@@ -22,7 +22,8 @@ pub struct Singleton {
 impl Singleton {
     bruit_driver::singleton_methods!();
 
-    /// Waits until the task must finish or the lock is lost. This method is cancel safe.
+    /// Waits until the task must finish or the lock is lost. A task must finish at a leave, at a stop, and when
+    /// its member has a bad link and a healthy one waits. This method is cancel safe.
     pub async fn ended(&self) {
         while !wait_once(self.inner.singleton(), |driver| self.inner.token(driver).is_none()).await {}
     }
@@ -58,6 +59,9 @@ impl Bruit {
     /// until the singleton has [ended](Singleton::ended), which happens at a [leave](Self::leave) and at a
     /// [stop](SingletonTask::stop). It then has two thirds of a lease (`election.lease`) to finish, or two
     /// thirds of the leave's time if that is less. The lock is released when the task returns.
+    ///
+    /// The singleton also ends if this member [has a bad link](bruit_core::Node::has_bad_link) while a healthy
+    /// member waits. That is no failure, and this member queues again.
     ///
     /// An error, a panic or an earlier return is logged as a failure, and passes the lock to the next member.
     /// This member requests it again after a delay that doubles.
@@ -99,7 +103,18 @@ impl Bruit {
     where
         F: Future<Output = TaskResult> + Send + 'static,
     {
-        let inner = SingletonUse::new(&self.shared, name.into())?;
+        self.spawn_supervisor(SingletonUse::new(&self.shared, name.into())?, work)
+    }
+
+    /// Starts the task that runs `work` in each turn of a singleton.
+    pub(crate) fn spawn_supervisor<F>(
+        &self,
+        inner: Arc<SingletonUse<TaskWakeUp>>,
+        work: impl Fn(Singleton) -> F + Send + Sync + 'static,
+    ) -> Result<SingletonTask, Rejected>
+    where
+        F: Future<Output = TaskResult> + Send + 'static,
+    {
         let heartbeat = inner.supervise(self.shared.wake_up().if_blocked)?;
         let work = Arc::new(work);
         let new_work = move |singleton| -> Work {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bruit_core::Rejected;
 use bruit_core::text::quoted;
 use bruit_driver::schedule::{Holder, Occurrence, Schedule, run_next_blocking};
-use bruit_driver::udp::{LockUse, TaskResult};
+use bruit_driver::udp::{LockUse, SingletonUse, TaskResult};
 
 use crate::handle::Bruit;
 use crate::lock::Lock;
@@ -42,9 +42,10 @@ impl Bruit {
             self.shared.warn_of_schedule(&format!("{}: {warning}", quoted(schedule.name())));
         }
 
-        self.spawn_singleton(schedule.name().to_owned(), move |lock| {
+        let singleton = SingletonUse::for_schedule(&self.shared, schedule.name().to_owned())?;
+        self.spawn_supervisor(singleton, move |lock| {
             let holder = ThreadHolder { lock, job: &job };
-            while holder.is_held() {
+            while holder.is_held() && !holder.should_yield() {
                 run_next_blocking(&schedule, &holder)?;
             }
             Ok(())

@@ -22,7 +22,8 @@ pub struct Singleton {
 impl Singleton {
     bruit_driver::singleton_methods!();
 
-    /// Waits until the task must finish or the lock is lost.
+    /// Waits until the task must finish or the lock is lost. A task must finish at a leave, at a stop, and when
+    /// its member has a bad link and a healthy one waits.
     pub fn ended(&self) {
         self.ended_within(Duration::MAX);
     }
@@ -73,6 +74,9 @@ impl Bruit {
     /// [stop](SingletonTask::stop). It then has two thirds of a lease (`election.lease`) to finish, or two
     /// thirds of the leave's time if that is less. The lock is released when the task returns.
     ///
+    /// The singleton also ends if this member [has a bad link](bruit_core::Node::has_bad_link) while a healthy
+    /// member waits. That is no failure, and this member queues again.
+    ///
     /// An error, a panic or an earlier return is logged as a failure, and passes the lock to the next member.
     /// This member requests it again after a delay that doubles.
     ///
@@ -107,7 +111,15 @@ impl Bruit {
         name: impl Into<String>,
         work: impl Fn(Singleton) -> TaskResult + Send + Sync + 'static,
     ) -> Result<SingletonTask, Rejected> {
-        let inner = SingletonUse::new(&self.shared, name.into())?;
+        self.spawn_supervisor(SingletonUse::new(&self.shared, name.into())?, work)
+    }
+
+    /// Starts the thread that runs `work` in each turn of a singleton.
+    pub(crate) fn spawn_supervisor(
+        &self,
+        inner: Arc<SingletonUse<ThreadWakeUp>>,
+        work: impl Fn(Singleton) -> TaskResult + Send + Sync + 'static,
+    ) -> Result<SingletonTask, Rejected> {
         let singleton = Arc::clone(&inner);
         let registration = inner.supervise(IfBlocked::Ignore)?;
         let supervisor = move || {

@@ -1,7 +1,8 @@
-//! The checks of membership: CM1 to CM19.
+//! The checks of membership: CM1 to CM21.
 
 mod accuracy;
 mod agreement;
+mod brief_hiding;
 mod budget;
 mod completeness;
 mod duplicate_id;
@@ -23,6 +24,7 @@ mod suspicions;
 
 pub(super) use accuracy::Accuracy;
 pub(super) use agreement::Agreement;
+pub(super) use brief_hiding::BriefHiding;
 pub(super) use budget::Budget;
 pub(super) use completeness::Completeness;
 pub(super) use duplicate_id::DuplicateId;

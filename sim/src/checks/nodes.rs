@@ -132,6 +132,14 @@ pub trait Nodes {
     fn has_bad_link(&self, observer: Index, id: NodeId) -> bool {
         self.node(observer).is_some_and(|node| node.has_bad_link(id))
     }
+    /// Returns whether `observer` shows a live member as Down, for its flapping or its bad link.
+    fn is_hidden(&self, observer: Index, id: NodeId) -> bool {
+        self.node(observer).is_some_and(|node| node.probation(id).is_some())
+    }
+    /// Returns whether a node reports itself as ready.
+    fn is_ready(&self, index: Index) -> bool {
+        self.node(index).is_some_and(|node| node.readiness(self.local_now(index)).is_ready())
+    }
     /// Returns the root hashes of a node's tables.
     fn roots(&self, index: Index) -> Option<[u64; 3]> {
         self.node(index).map(Node::roots)

@@ -52,6 +52,8 @@ struct History {
     ended: Option<Time>,
     /// When the process last ceased to be a member, because it crashed or its node stopped.
     last_ran: Option<Time>,
+    /// Until when partitions have affected its links to most other processes, or `Time::MAX` while they do.
+    link_damaged_until: Time,
 }
 
 impl History {
@@ -178,6 +180,7 @@ impl World {
                 history.ended = None;
                 history.join_requested = None;
                 history.joined = None;
+                self.find_damaged_links(at);
             }
             Happening::Restarted { node, memory } => {
                 self.disturb(node, at);
@@ -324,8 +327,7 @@ impl World {
             }
             Command::RemovePeer(id) => {
                 self.removals.insert(*id);
-                // Treat the removal as a fault. A process stops when it learns of its removal, unless it
-                // already has a newer incarnation.
+                // Treat the removal as a fault. A process stops when it learns of its removal.
                 for node in self.processes(*id).to_vec() {
                     self.disturb(node, at);
                 }
@@ -366,6 +368,7 @@ impl World {
             crashed: None,
             ended: None,
             last_ran: None,
+            link_damaged_until: Time::ZERO,
         });
         self.by_id.entry(id).or_default().push(node);
         self.partitioned_until.push(Vec::new());
@@ -431,6 +434,7 @@ impl World {
                 }
             }
         }
+        self.find_damaged_links(at);
     }
 
     /// Returns the time until which two processes were partitioned, or `Time::MAX` while they are.
@@ -440,16 +444,30 @@ impl World {
         self.partitioned_until[high].get(low).copied().unwrap_or(Time::ZERO)
     }
 
-    /// Returns the end of the last fault that dropped a process's datagrams, or `None` if there was none.
+    /// Records which processes are cut off from most of the others. The other end of a bad link is not.
+    fn find_damaged_links(&mut self, at: Time) {
+        let active: Vec<Index> =
+            self.indices().filter(|node| self.histories[node.get()].is_active()).collect();
+        for node in self.indices() {
+            let others = || active.iter().filter(|other| **other != node);
+            let is_damaged = self.was_partitioned
+                && others().filter(|other| !self.is_connected(node, **other)).count() * 2 > others().count();
+
+            let until = &mut self.histories[node.get()].link_damaged_until;
+            if is_damaged {
+                *until = Time::MAX;
+            } else if *until == Time::MAX {
+                *until = at;
+            }
+        }
+    }
+
+    /// Returns the end of the last fault that damaged most links of a process, or `None` if there was none.
     /// Pauses and limits on its CPU or bandwidth do not count.
     pub(crate) fn link_faulty_until(&self, node: Index) -> Option<Time> {
-        let partitions = self.indices().map(|other| self.partitioned_until(node, other));
-        let moved = self.moved_at.get(&node).copied();
-        partitions
-            .chain(moved)
-            .chain([self.above_tolerated_loss.until])
-            .max()
-            .filter(|until| *until > Time::ZERO)
+        let damaged = self.histories[node.get()].link_damaged_until;
+        let moved = self.moved_at.get(&node).copied().unwrap_or(Time::ZERO);
+        Some(damaged.max(moved).max(self.above_tolerated_loss.until)).filter(|until| *until > Time::ZERO)
     }
 
     /// Returns the indices of all processes so far.

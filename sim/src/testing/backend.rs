@@ -54,7 +54,20 @@ impl Backend for SimBackend<'_> {
         self.io.engine.app_warnings.insert(text);
     }
 
-    fn send(&mut self, _: &mut NodeSlot, port: Port, to: SocketAddr, member: Option<NodeId>, bytes: &[u8]) {
+    fn send(
+        &mut self,
+        node: &mut NodeSlot,
+        port: Port,
+        to: SocketAddr,
+        member: Option<NodeId>,
+        bytes: &[u8],
+    ) {
+        if let Some(id) = member.filter(|id| node.as_ref().is_some_and(|node| node.id() != *id)) {
+            // A congested node sheds the datagram, which the application experiences as a loss.
+            let _ = self.command(node, Command::SendDatagram { to: id, port: port.0, bytes: bytes.to_vec() });
+            return;
+        }
+
         if member.is_none() && self.io.network.owner(to, self.io.addresses).is_some() {
             self.warn(UNDELIVERABLE.to_owned());
         }

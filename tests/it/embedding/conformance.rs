@@ -5,6 +5,7 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Instant;
@@ -14,8 +15,9 @@ use bruit::{Builder, Config, Notice, ShardSet};
 use bruit_core::registers::{RegisterRequest, RequestId};
 use bruit_core::requests::{RequestReply, ShardRequest};
 use bruit_core::shards::ShardChange;
-use bruit_core::{Command, MessageId, Write, virtual_addr};
-use bruit_sim::testing::Test;
+use bruit_core::{Command, MessageId, Node, Time, Write, virtual_addr};
+use bruit_sim::testing::{Hosted, Test};
+use bruit_sim::{Index, Partition, Sim, Violation};
 
 const PORT: Port = Port(7);
 const SET: &str = "set";
@@ -91,7 +93,7 @@ impl Probe {
             cx.send(PORT, peer, format!("?{callback}").as_bytes());
         }
 
-        assert!(cx.wall_clock() > cx.now().since(bruit_core::Time::ZERO) && cx.random().below(3) < 3);
+        assert!(cx.wall_clock() > cx.now().since(Time::ZERO) && cx.random().below(3) < 3);
         cx.note(callback);
         self.observe(cx);
     }
@@ -199,37 +201,118 @@ fn probe_has_all_effects_in_a_fuzzer() {
     assert_eq!(differences(&results), []);
 }
 
+/// Starts the hosts `a` and `b`, of which the first is the only voter.
+fn start_hosts<A: App>(config: &Config, dir: &Path, new: impl Fn(&str) -> A) -> [Host<A>; 2] {
+    [("a", virtual_addr(1)), ("b", virtual_addr(2))].map(|(name, addr)| {
+        let builder = Builder::new(name, config.clone()).voters(["a"]).new_cluster();
+        let builder = builder.seeds([virtual_addr(1), virtual_addr(2)]).state_dir(dir.join(name));
+        builder.host(new(name), addr, || {}).expect("the host starts")
+    })
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Link {
+    Up,
+    Down,
+}
+
+/// Runs one turn of both hosts' event loops.
+fn turn<A: App>(hosts: &mut [Host<A>; 2], link: Link) {
+    let addrs = [virtual_addr(1), virtual_addr(2)];
+    thread::sleep(Duration::from_millis(2));
+    for index in 0..2 {
+        hosts[index].handle_timeout();
+
+        // Whichever socket sends to a member's address, the datagram arrives at that member's own socket.
+        while let Some(transmit) = hosts[index].poll_transmit() {
+            if link == Link::Up {
+                let receiver = &mut hosts[usize::from(transmit.to == addrs[1])];
+                receiver.handle_datagram(BRUIT_PORT, addrs[index], &transmit.bytes);
+            }
+        }
+    }
+}
+
 #[test]
 fn probe_has_all_effects_in_a_host() {
     let results = Results::default();
     let dir = tempfile::tempdir().expect("there is a temporary directory");
-    let addrs = [virtual_addr(1), virtual_addr(2)];
-    let mut hosts: [Host<Probe>; 2] = [("a", addrs[0]), ("b", addrs[1])].map(|(name, addr)| {
-        let builder = Builder::new(name, Config::lan("probe")).voters(["a"]).new_cluster().seeds(addrs);
-        let probe = Probe { results: Arc::clone(&results), is_first: name == "a", ..Probe::default() };
-        builder.state_dir(dir.path().join(name)).host(probe, addr, || {}).expect("the host starts")
+    let mut hosts = start_hosts(&Config::lan("probe"), dir.path(), |name| Probe {
+        results: Arc::clone(&results),
+        is_first: name == "a",
+        ..Probe::default()
     });
 
     let deadline = Instant::now() + Duration::from_secs(30);
     while !differences(&results).is_empty() && Instant::now() < deadline {
-        thread::sleep(Duration::from_millis(2));
-        for index in 0..2 {
-            hosts[index].handle_timeout();
-
-            // Whichever socket sends to a member's address, the datagram arrives at that member's own socket.
-            while let Some(transmit) = hosts[index].poll_transmit() {
-                hosts[usize::from(transmit.to == addrs[1])].handle_datagram(
-                    BRUIT_PORT,
-                    addrs[index],
-                    &transmit.bytes,
-                );
-            }
-        }
+        turn(&mut hosts, Link::Up);
         if hosts[0].app().probed.contains("wake") {
             hosts[0].shutdown();
         }
     }
     assert_eq!(differences(&results), []);
+}
+
+const BURST_DATAGRAMS: usize = 50;
+/// Long enough for several failed probes.
+const OUTAGE: Duration = Duration::from_secs(3);
+
+/// Sends a burst of datagrams to the other member when the KV store gets a key, and counts those that it receives.
+#[derive(Debug, Default)]
+struct Burst {
+    received: usize,
+}
+
+impl App for Burst {
+    fn datagram(&mut self, _: SocketAddr, _: Port, _: &[u8], _: &mut Context<'_>) {
+        self.received += 1;
+    }
+
+    fn notice(&mut self, notice: Notice<'_>, cx: &mut Context<'_>) {
+        if notice != Notice::KvChanged || cx.node().kv().get("burst").is_none() {
+            return;
+        }
+
+        let peer =
+            cx.node().members().find(|member| member.id != cx.id()).expect("the members have met").addr;
+        for _ in 0..BURST_DATAGRAMS {
+            cx.send(PORT, peer, b"x");
+        }
+    }
+}
+
+#[test]
+fn datagrams_arrive_directly_after_an_outage_in_a_host() {
+    let dir = tempfile::tempdir().expect("there is a temporary directory");
+    let mut hosts = start_hosts(&Config::lan("burst"), dir.path(), |_| Burst::default());
+    while hosts.iter().any(|host| host.read(|node| node.member_count()) < 2) {
+        turn(&mut hosts, Link::Up);
+    }
+
+    let started = Instant::now();
+    while started.elapsed() < OUTAGE {
+        turn(&mut hosts, Link::Down);
+    }
+    hosts[0].call(|_, cx| cx.kv([Write::put("burst", "")])).expect("the write is accepted");
+    turn(&mut hosts, Link::Up);
+    assert_eq!(hosts[1].app().received, BURST_DATAGRAMS);
+}
+
+#[test]
+fn datagrams_arrive_directly_after_an_outage_in_the_simulator() -> Result<(), Violation> {
+    let mut sim = Sim::new(1, |boot| {
+        Hosted::new(Burst::default(), Node::new(boot, Config::lan("burst"), Time::ZERO).expect("it is valid"))
+    });
+    sim.spawn_many(2)?;
+    sim.run_for(OUTAGE)?;
+
+    let outage = sim.partition(&Partition::Isolate { nodes: vec![Index(0)] })?;
+    sim.run_for(OUTAGE)?;
+    sim.heal(outage)?;
+    sim.command(Index(0), Command::Kv(vec![Write::put("burst", "")]))?;
+    sim.run_for(Duration::from_millis(100))?;
+    assert_eq!(sim.cluster().app(Index(1)).map(|app| app.received), Some(BURST_DATAGRAMS));
+    Ok(())
 }
 
 #[test]

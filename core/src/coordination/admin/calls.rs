@@ -10,7 +10,12 @@ use crate::base::time::Time;
 use crate::membership::swim::Membership;
 use crate::transport::context::Ctx;
 
-/// The paths on which a voter has responded.
+/// A voter must answer more than half of at least this many calls. One that loses 80 % rarely does.
+const CALLS_MIN: usize = 10;
+/// The most calls to one voter in one job.
+const CALLS_MAX: u8 = 32;
+
+/// The paths on which a voter has answered one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Reach {
     Silent,
@@ -19,11 +24,36 @@ enum Reach {
     Independent,
 }
 
-/// The calls of one job. They have a sequence number of their own, so no earlier response counts.
+/// A voter, and the result of each call to it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Callee {
+    id: NodeId,
+    results: Vec<Reach>,
+}
+
+impl Callee {
+    fn answered(&self, counts: impl Fn(Reach) -> bool) -> usize {
+        self.results.iter().filter(|reach| counts(**reach)).count()
+    }
+
+    fn has_answered_most(&self, counts: impl Fn(Reach) -> bool) -> bool {
+        self.answered(counts) * 2 > self.results.len().max(CALLS_MIN)
+    }
+}
+
+/// A voter that has missed too many calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct MissedCalls {
+    pub(super) voter: NodeId,
+    pub(super) answered: usize,
+    pub(super) calls: usize,
+}
+
+/// The calls of one job. Each has a sequence number of its own, so no earlier response counts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Calls {
-    seq: u32,
-    voters: Vec<(NodeId, Reach)>,
+    first_seq: u32,
+    voters: Vec<Callee>,
     pub(super) rounds: u32,
     pub(super) next_round_at: Time,
 }
@@ -35,10 +65,10 @@ impl Calls {
         voters: &[NodeId],
         membership: &mut Membership,
     ) -> &'a mut Self {
-        slot.take_if(|calls| !calls.voters.iter().map(|(id, _)| id).eq(voters));
+        slot.take_if(|calls| !calls.voters.iter().map(|voter| &voter.id).eq(voters));
         slot.get_or_insert_with(|| Self {
-            seq: membership.begin_calls(),
-            voters: voters.iter().map(|id| (*id, Reach::Silent)).collect(),
+            first_seq: membership.begin_calls(CALLS_MAX),
+            voters: voters.iter().map(|id| Callee { id: *id, results: Vec::new() }).collect(),
             rounds: 0,
             next_round_at: Time::ZERO,
         })
@@ -57,17 +87,32 @@ impl Calls {
             return;
         }
 
-        for (id, _) in self.voters.iter().filter(|(_, reach)| *reach != Reach::Independent) {
-            membership.call(*id, self.seq, sender, cx);
+        for voter in &mut self.voters {
+            if voter.has_answered_most(|reach| reach == Reach::Independent) {
+                continue;
+            }
+
+            // A long series reuses its last number, because a recovery must still notice any response.
+            if voter.results.len() < CALLS_MAX.into() {
+                voter.results.push(Reach::Silent);
+            }
+            let index = u32::try_from(voter.results.len() - 1).expect("the calls are bounded");
+            membership.call(voter.id, self.first_seq.wrapping_add(index), sender, cx);
         }
         self.rounds += 1;
         self.next_round_at = cx.now + interval;
     }
 
+    /// Returns how many rounds exceed those that every voter must get.
+    pub(super) fn extra_rounds(&self) -> u32 {
+        self.rounds.saturating_sub(u32::try_from(CALLS_MIN).expect("the constant is small"))
+    }
+
     /// Records an ack, and returns whether it belongs to these calls.
     pub(super) fn on_answer(&mut self, author: NodeId, seq: u32, helper: Option<NodeId>) -> bool {
-        let voter = self.voters.iter_mut().find(|(id, _)| *id == author && seq == self.seq);
-        let Some((_, reach)) = voter else { return false };
+        let index = usize::try_from(seq.wrapping_sub(self.first_seq)).unwrap_or(usize::MAX);
+        let voter = self.voters.iter_mut().find(|voter| voter.id == author);
+        let Some(reach) = voter.and_then(|voter| voter.results.get_mut(index)) else { return false };
 
         *reach = match helper.map(Reach::OnlyThrough) {
             Some(path) if *reach == Reach::Silent || *reach == path => path,
@@ -77,16 +122,28 @@ impl Calls {
     }
 
     pub(super) fn first_responder(&self) -> Option<NodeId> {
-        self.voters.iter().find(|(_, reach)| *reach != Reach::Silent).map(|(id, _)| *id)
+        self.voters
+            .iter()
+            .find(|voter| voter.answered(|reach| reach != Reach::Silent) > 0)
+            .map(|voter| voter.id)
     }
 
     /// Returns a voter that this node would miss for a `majority` after the stop of a member.
-    pub(super) fn missed_without(&self, stopped: NodeId, majority: usize) -> Option<NodeId> {
-        let is_cut_off = |reach: Reach| reach == Reach::Silent || reach == Reach::OnlyThrough(stopped);
-        let mut remaining = self.voters.iter().filter(|(id, _)| *id != stopped);
+    pub(super) fn missed_without(&self, stopped: NodeId, majority: usize) -> Option<MissedCalls> {
+        let survives_stop = |reach: Reach| reach != Reach::Silent && reach != Reach::OnlyThrough(stopped);
+        let remaining = || self.voters.iter().filter(|voter| voter.id != stopped);
 
         // This node is a voter too.
-        let reached = 1 + remaining.clone().filter(|(_, reach)| !is_cut_off(*reach)).count();
-        remaining.find(|(_, reach)| reached < majority && is_cut_off(*reach)).map(|(id, _)| *id)
+        let reached = 1 + remaining().filter(|voter| voter.has_answered_most(survives_stop)).count();
+        if reached >= majority {
+            return None;
+        }
+
+        let voter = remaining().find(|voter| !voter.has_answered_most(survives_stop))?;
+        Some(MissedCalls {
+            voter: voter.id,
+            answered: voter.answered(survives_stop),
+            calls: voter.results.len(),
+        })
     }
 }

@@ -4,6 +4,7 @@ use alloc::format;
 use alloc::string::{String, ToString as _};
 
 use super::AdminError;
+use super::calls::MissedCalls;
 use super::procedure::ELECTION;
 use crate::api::readiness::Readiness;
 use crate::base::id::{NodeId, Slot};
@@ -29,9 +30,11 @@ pub(super) enum StopObstacle {
     CopyBehind(NodeId),
     /// This voter has not completed the write of the rehearsal.
     Unwritten,
-    /// This voter needs `silent` for a majority, and has no path to it that avoids `stopped`.
+    /// The remaining majority needs this voter, which reports a bad link.
+    BadLink(NodeId),
+    /// This voter needs another one for a majority, and has no reliable path to it that avoids `stopped`.
     Unreached {
-        silent: NodeId,
+        missed: MissedCalls,
         stopped: NodeId,
     },
     /// This voter would forget that it has granted a longer lease than the others.
@@ -58,9 +61,17 @@ impl StopObstacle {
             Self::Unwritten => {
                 format!("a test write of {} has not completed; check the disk", Slot::Lease.file_name())
             }
-            Self::Unreached { silent, stopped } => format!(
+            Self::BadLink(id) => {
+                format!("{} reports a bad link, and the remaining majority needs it; repair its link first", name(id))
+            }
+            Self::Unreached { missed: MissedCalls { voter, answered: 0, .. }, stopped } => format!(
                 "{} does not respond without the help of {}; check that it runs, and check the link to it",
-                name(silent),
+                name(voter),
+                name(stopped)
+            ),
+            Self::Unreached { missed: MissedCalls { voter, answered, calls }, stopped } => format!(
+                "{} has answered only {answered} of {calls} calls without the help of {}; check the link to it",
+                name(voter),
                 name(stopped)
             ),
             Self::ForgetsLongerLease => {

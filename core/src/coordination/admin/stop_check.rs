@@ -18,8 +18,8 @@ use crate::coordination::registers::View;
 use crate::membership::quorum::RegisterReplicas;
 use crate::transport::context::Ctx;
 
-/// The wait after the first round of calls. It grows by as much with each further round.
-const CALL_INTERVAL: Duration = Duration::from_millis(50);
+/// The wait between the first rounds of calls. After ten rounds, it grows by as much with each further one.
+const CALL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The sender's side.
 impl Services<'_> {
@@ -143,7 +143,7 @@ impl Services<'_> {
     ) -> Result<(), StopObstacle> {
         others.retain(|id| *id != self.me());
         let calls = Calls::of(&mut job.calls, &others, self.membership);
-        calls.repeat(CALL_INTERVAL * (calls.rounds + 1), job.id.sender, self.membership, cx);
+        calls.repeat(CALL_INTERVAL * (calls.extra_rounds() + 1), job.id.sender, self.membership, cx);
 
         let serial = *job.test_write.get_or_insert_with(|| self.election.start_test_write(cx));
         if !self.election.has_written(serial) {
@@ -153,8 +153,8 @@ impl Services<'_> {
         let majority = self.quorum_view().roster().map_or(0, counted_voters) / 2 + 1;
         let candidates = if stopped.is_some() { stopped.as_slice() } else { &others };
         for &stopped in candidates {
-            if let Some(silent) = calls.missed_without(stopped, majority) {
-                return Err(StopObstacle::Unreached { silent, stopped });
+            if let Some(missed) = calls.missed_without(stopped, majority) {
+                return Err(StopObstacle::Unreached { missed, stopped });
             }
         }
         Ok(())
@@ -232,8 +232,8 @@ impl Services<'_> {
         })
     }
 
-    /// Returns the voters besides `stopped`, if they are all up, have this node's roster and suffice for a
-    /// quorum.
+    /// Returns the voters besides `stopped`, if they are all up, have this node's roster, and those
+    /// with good links suffice for a quorum.
     fn remaining_voters(&self, stopped: Option<NodeId>) -> Result<Vec<NodeId>, StopObstacle> {
         let peers = self.membership.peers();
         let roster = self.quorum_view().roster().ok_or(StopObstacle::NoVoters)?;
@@ -255,6 +255,12 @@ impl Services<'_> {
             if peers.roster_ref(id).verified_version() != self.quorum_view().version() {
                 return Err(StopObstacle::OtherRoster(id));
             }
+        }
+
+        // A flag that is not in force counts too: the quorum needs that voter, or the whole network is lossy.
+        let flagged: Vec<NodeId> = others.iter().copied().filter(|id| peers.reports_bad_link(*id)).collect();
+        if let Some(&id) = flagged.first().filter(|_| left.saturating_sub(flagged.len()) <= all / 2) {
+            return Err(StopObstacle::BadLink(id));
         }
         Ok(others)
     }

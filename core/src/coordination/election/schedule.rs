@@ -163,7 +163,7 @@ impl Election {
         match vote_request.step {
             // Give way to another candidate's pre-vote at most once per lease. A candidate that receives no
             // responses repeats its pre-vote forever, and would otherwise block this node.
-            Step::PreVote if is_granted && self.may_yield_to(owner.id, peers, cx.now) => {
+            Step::PreVote if is_granted && self.may_yield_to(owner.id, peers, cx) => {
                 self.schedule.ignores_pre_votes_until = cx.now + settings.lease;
                 self.defer_until(self.schedule.defers_until.max(cx.now), peers, cx);
             }
@@ -209,11 +209,13 @@ impl Election {
             && (self.proposer.round, self.me) > (vote_request.round, owner.id)
     }
 
-    fn may_yield_to(&self, id: NodeId, peers: Peers<'_>, now: Time) -> bool {
-        let local_rank = self.rank(self.me, self.candidacy);
+    fn may_yield_to(&self, id: NodeId, peers: Peers<'_>, cx: &Ctx<'_>) -> bool {
+        let rank = |id, candidacy| self.rank(id, candidacy, peers, cx.config);
         matches!(self.proposer.stage, Stage::Idle | Stage::PreVote)
-            && now >= self.schedule.ignores_pre_votes_until
-            && peers.candidate(id).is_some_and(|(_, _, candidacy)| self.rank(id, candidacy) > local_rank)
+            && cx.now >= self.schedule.ignores_pre_votes_until
+            && peers
+                .candidate(id)
+                .is_some_and(|(_, _, candidacy)| rank(id, candidacy) > rank(self.me, self.candidacy))
     }
 
     /// Postpones this node's election attempt until `free_at`, plus a delay for each higher-ranked candidate.
@@ -256,7 +258,8 @@ impl Election {
         }
 
         let has_rival = self.schedule.deferred_round > round;
-        if successor == self.me && self.candidacy.stands && !self.is_impaired {
+        let can_serve = !self.is_impaired && !peers.has_bad_link(self.me);
+        if successor == self.me && self.candidacy.stands && can_serve {
             self.stand(Some(round), peers, cx);
         } else if successor != NodeId::NOBODY || has_rival {
             self.defer_until(cx.now + cx.config.election.patience, peers, cx);

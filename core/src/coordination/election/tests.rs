@@ -385,3 +385,48 @@ fn lower_of_two_candidates_that_prepare_the_same_round_gives_way() {
     assert_eq!(stage_after_tie(1, 2), Stage::Idle);
     assert_eq!(stage_after_tie(2, 1), Stage::Prepare(lan.now));
 }
+
+// Rule E27.
+#[test]
+fn leader_with_a_bad_link_hands_over_and_then_ranks_last() {
+    let mut lan = lease_cluster(5, &config(ElectionMode::Lease));
+    assert_eq!(lan.leader().0, 5);
+
+    lan.flag_link(5, true);
+    assert_eq!(lan.leader().0, 4);
+
+    lan.nodes.remove(&4);
+    lan.flag_link(5, true);
+    lan.run(15_000);
+    assert_eq!(lan.leader().0, 3);
+}
+
+// Rule E27.
+#[test]
+fn voter_with_a_bad_link_leads_if_no_other_voter_stands() {
+    let mut lan = lease_cluster(3, &config(ElectionMode::Lease));
+    lan.flag_link(3, true);
+    for id in [1, 2] {
+        lan.command(id, Command::Resign);
+    }
+    lan.run(10_000);
+
+    let leader = lan.leader();
+    lan.run(60_000);
+    assert_eq!((leader.0, lan.leader()), (3, leader));
+}
+
+// Rule E27.
+#[test]
+fn handovers_for_a_bad_link_back_off_if_the_others_cannot_win() {
+    let mut lan = lease_cluster(3, &config(ElectionMode::Lease));
+    lan.dropped_from = vec![(1, Kind::LeaseAsk), (2, Kind::LeaseAsk), (1, Kind::Forward), (2, Kind::Forward)];
+    lan.notices.clear();
+    lan.flag_link(3, true);
+    lan.run(300_000);
+
+    let terms =
+        lan.reported(3).into_iter().filter(|state| matches!(state, Leadership::Leading { .. })).count();
+    assert!((2..=6).contains(&terms), "{terms}");
+    assert_eq!(lan.leader().0, 3);
+}

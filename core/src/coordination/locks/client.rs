@@ -18,6 +18,8 @@ pub(super) struct LockRequest {
     /// Whether a shard set has made the request. The application is then not notified of it.
     pub(super) is_internal: bool,
     pub(super) is_standby: bool,
+    /// When the leader first asked this holder to yield the lock (rule E36).
+    pub(super) asked_to_yield_at: Option<Time>,
     /// Whether the request is queued in the pacer.
     pub(super) is_queued: bool,
     /// `None` after an unlock, until the leader has confirmed the unlock.
@@ -80,6 +82,7 @@ impl LockRequest {
             ttl,
             is_internal: false,
             is_standby: false,
+            asked_to_yield_at: None,
             is_queued: false,
             state,
             until: Time::MAX,
@@ -155,6 +158,13 @@ impl LockRequest {
         match self.state {
             Some(LockState::Held { token }) if now < self.until => Some(token),
             _ => None,
+        }
+    }
+
+    /// Notes the leader's request to yield the lock with this token. A delayed one may concern an earlier grant.
+    pub(super) fn on_yield_request(&mut self, token: u64, now: Time) {
+        if self.token(now) == Some(token) {
+            self.asked_to_yield_at.get_or_insert(now);
         }
     }
 

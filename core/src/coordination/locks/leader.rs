@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::counters::Reservation;
-use super::table::{QueueEntry, Requester};
+use super::table::{Availability, QueueEntry, Requester};
 use super::{Batches, Locks, Timer};
 use crate::api::action::Notice;
 use crate::api::status::StartupWait;
@@ -38,6 +38,20 @@ fn unlock_delay_max(peers: Peers<'_>, cx: &Ctx<'_>) -> Duration {
         .timeout()
         .map_or(lease, |timeout| timeout * UNLOCK_DELAY_TIMEOUTS)
         .clamp(lease / UNLOCK_DELAY_MIN_DIVISOR, lease / UNLOCK_DELAY_MAX_DIVISOR)
+}
+
+/// Returns what the view of the leader `me` shows of a requesting process.
+fn availability(Requester { id, boot, .. }: Requester, me: NodeId, peers: Peers<'_>) -> Availability {
+    // A crashed process's requests remain queued after its member restarts, so the boot must match.
+    let is_current =
+        || peers.receiver(id).is_some() && peers.boot_of(id).is_none_or(|current| current == boot);
+    if id != me && !is_current() {
+        Availability::Absent
+    } else if peers.has_bad_link(id) {
+        Availability::Hidden
+    } else {
+        Availability::Healthy
+    }
 }
 
 /// What a new leader knows about the locks that earlier leaders have granted.
@@ -91,6 +105,7 @@ impl Locks {
             entries.terms().filter(|_| self.supports_ttls).unwrap_or(LockTerms::ordinary(Duration::MAX));
         let reservation = Reservation::for_ttl(terms.ttl, &cx.config.election);
         let mut responses = Responses::new();
+        let mut to_yield = Batches::new(cx.config);
 
         for entry in entries.iter() {
             if entry.says == LockOp::Lists {
@@ -134,7 +149,11 @@ impl Locks {
             // The response is deferred until a majority of the voters has a lock summary that includes this
             // lock.
             if response.says == LockOp::Nothing || !self.table.counters.is_pending(entry.name) {
-                responses.entry(requester).or_insert_with(|| Batches::new(cx.config)).add(response);
+                if self.asks_to_yield(requester, response, peers, cx.now) {
+                    to_yield.add(response);
+                } else {
+                    responses.entry(requester).or_insert_with(|| Batches::new(cx.config)).add(response);
+                }
             } else if cx.forwarded.is_some() {
                 // The request came through another member, so the deferred response must be forwarded too
                 // (rule B24).
@@ -145,16 +164,31 @@ impl Locks {
         if core::mem::take(&mut self.table.needs_sweep) {
             self.sweep_soon(cx);
         }
+        for mut entries in to_yield.encoded {
+            LockEntries::put_yield_request(&mut entries);
+            responses.entry(requester).or_insert_with(|| Batches::new(cx.config)).encoded.push(entries);
+        }
         self.respond_all(responses, peers, cx);
     }
 
+    /// Returns whether this response should ask its receiver to yield the lock.
+    fn asks_to_yield(
+        &self,
+        requester: Requester,
+        response: LockEntry<'_>,
+        peers: Peers<'_>,
+        now: Time,
+    ) -> bool {
+        response.says == LockOp::Holds
+            && peers.has_bad_link(requester.id)
+            && self.table.should_yield(response.name, |queued| availability(queued, self.me, peers), now)
+    }
+
     fn grant(&mut self, name: &str, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<QueueEntry> {
-        // A crashed process's requests remain queued after its member restarts, so the boot must match.
-        let is_running = |Requester { id, boot, .. }| {
-            id == self.me
-                || peers.receiver(id).is_some() && peers.boot_of(id).is_none_or(|current| current == boot)
-        };
-        self.table.grant(name, |requester| !self.is_closing && is_running(requester), cx.now)
+        let (me, is_closing) = (self.me, self.is_closing);
+        let of =
+            |requester| if is_closing { Availability::Absent } else { availability(requester, me, peers) };
+        self.table.grant(name, of, cx.now)
     }
 
     /// Adds the response for a process that is queued for the lock `name`.

@@ -80,6 +80,16 @@ impl<'a> View<'a> {
         Some(self.locks.requests.get(name)?.until.since(now))
     }
 
+    /// Returns when the leader asked this node to yield a lock that it holds as a
+    /// [standby](crate::Command::LockAsStandby).
+    ///
+    /// The leader asks if this member [has a bad link](crate::Node::has_bad_link), and a healthy member waits.
+    /// The holder should finish its work and request the lock again. It keeps the lock until it does so.
+    #[must_use]
+    pub fn asked_to_yield_at(self, name: &str) -> Option<Time> {
+        self.locks.requests.get(name).filter(|request| request.state.is_some())?.asked_to_yield_at
+    }
+
     /// Returns this node's state for a lock, or `None` if it neither holds nor wants the lock.
     #[must_use]
     pub fn state(self, name: &str) -> Option<LockState> {

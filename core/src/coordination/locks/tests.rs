@@ -10,7 +10,7 @@ use std::format;
 use std::vec::Vec;
 
 use super::counters::Reservation;
-use super::table::{LockTable, Requester};
+use super::table::{Availability, LockTable, Requester};
 use super::{LockLine, LockState};
 use crate::api::action::Notice;
 use crate::api::command::Command;
@@ -106,6 +106,57 @@ fn newest_standby_is_preferred_but_the_longest_waiter_gets_every_fourth_grant() 
         lan.run(20);
     }
     assert_eq!(order, [1, 4, 1, 4, 2]);
+}
+
+// Rule E36.
+#[test]
+fn hidden_standby_gets_a_lock_only_if_nobody_else_waits() {
+    let mut lan = cluster();
+    lan.flag_link(4, true);
+    for id in [1, 2, 4] {
+        lan.command(id, Command::LockAsStandby("x".into()));
+        lan.run(20);
+    }
+
+    for (holder, next) in [(1, 2), (2, 4)] {
+        lan.unlock(holder, "x");
+        assert_eq!(lan.holder("x").map(|(id, _)| id), Some(next));
+    }
+}
+
+// Rule E36.
+#[test]
+fn hidden_standby_is_asked_to_yield_once_a_healthy_member_waits() {
+    let mut lan = cluster();
+    lan.command(4, Command::LockAsStandby("x".into()));
+    lan.lock(4, "ordinary");
+    lan.flag_link(4, true);
+    lan.run(5_000);
+    let is_asked = |lan: &Lan, name| lan.nodes[&4].locks().asked_to_yield_at(name).is_some();
+    assert!(!is_asked(&lan, "x"));
+
+    let holder = lan.holder("x");
+    lan.command(1, Command::LockAsStandby("x".into()));
+    lan.lock(1, "ordinary");
+    lan.run(60_000);
+    assert_eq!((is_asked(&lan, "x"), is_asked(&lan, "ordinary")), (true, false));
+    assert_eq!(lan.holder("x"), holder, "only the holder ends its lock");
+
+    lan.command(4, Command::LockAsStandby("x".into()));
+    lan.run(20);
+    assert_eq!((lan.holder("x").map(|(id, _)| id), is_asked(&lan, "x")), (Some(1), false));
+}
+
+// Rule E36.
+#[test]
+fn hidden_member_keeps_its_place_in_the_queue_of_an_ordinary_lock() {
+    let mut lan = cluster();
+    lan.flag_link(4, true);
+    for id in [1, 4, 2] {
+        lan.lock(id, "x");
+    }
+    lan.unlock(1, "x");
+    assert_eq!(lan.holder("x").map(|(id, _)| id), Some(4));
 }
 
 // Rule E36.
@@ -466,9 +517,13 @@ fn unlock_of_earlier_request_does_not_release_lock() {
     let entry = |says, requested_at| LockEntry { says, wish: requested_at, number: 0, age: 0, name: "x" };
 
     assert!(table.on_request(requester, entry(LockOp::Waits, 5), reservation, now).is_some());
-    assert_eq!(table.grant("x", |_| true, now), None, "the voters must count the lock first");
+    assert_eq!(
+        table.grant("x", |_| Availability::Healthy, now),
+        None,
+        "the voters must count the lock first"
+    );
     table.counters.take_pending(1);
-    assert!(table.grant("x", |_| true, now).is_some());
+    assert!(table.grant("x", |_| Availability::Healthy, now).is_some());
 
     assert!(table.on_request(requester, entry(LockOp::Nothing, 4), reservation, now).is_none());
     assert_eq!(table.response(requester, entry(LockOp::Waits, 5)).says, LockOp::Holds);
@@ -484,7 +539,7 @@ fn lock_table_scan_skips_a_held_lock_until_it_expires() {
     for (name, says, number) in [("held", LockOp::Holds, 1), ("awaited", LockOp::Waits, 0)] {
         let entry = LockEntry { says, wish: 5, number, age: 0, name };
         table.on_request(Requester { id: NodeId(1), boot: 1, sent: 9 }, entry, reservation, now);
-        table.grant(name, |_| true, now);
+        table.grant(name, |_| Availability::Healthy, now);
     }
 
     assert_eq!(table.names_to_sweep(now), ["awaited"]);
@@ -503,12 +558,16 @@ fn new_leader_does_not_assume_a_lock_is_free_after_a_withdrawn_request() {
     };
 
     assert!(on_request(&mut table, 1, LockOp::Waits) && on_request(&mut table, 2, LockOp::Nothing));
-    assert_eq!(table.grant("x", |_| true, now), None, "a third member may still hold the lock");
+    assert_eq!(
+        table.grant("x", |_| Availability::Healthy, now),
+        None,
+        "a third member may still hold the lock"
+    );
 
     let now = Time::ZERO + reservation.duration;
-    table.grant("x", |_| true, now);
+    table.grant("x", |_| Availability::Healthy, now);
     table.counters.take_pending(1);
-    assert!(table.grant("x", |_| true, now).is_some(), "all former locks have ended");
+    assert!(table.grant("x", |_| Availability::Healthy, now).is_some(), "all former locks have ended");
 }
 
 #[test]

@@ -11,9 +11,6 @@ use crate::base::id::NodeId;
 use crate::transport::context::Ctx;
 use crate::wire::{AppDatagram, Capability};
 
-/// The most often that the share of sent datagrams is halved.
-const HALVINGS_MAX: u32 = 8;
-
 impl Membership {
     /// Returns the other members that accept datagrams, with their addresses. Live members come last, because
     /// one may have the address of a departed member.
@@ -44,9 +41,9 @@ impl Membership {
         let entry = self.members.table.get(to).filter(|entry| self.accepts_datagrams(*entry));
         let addr = entry.and_then(Entry::send_addr).ok_or(Rejected::UnknownMember(to))?;
 
-        // Late or missing acks show that the link has no room for probes, so the application's datagrams give
-        // way.
-        let halvings = (u32::from(self.health() - 1) + self.backoff().ilog2()).min(HALVINGS_MAX);
+        // Late acks show that the link has no room for probes, so the application's datagrams give way. Missing
+        // acks do not count, because the local health takes half a minute to recover from an outage.
+        let halvings = self.backoff().ilog2();
         if halvings > 0 && self.members.rng.below(1 << halvings) > 0 {
             return Err(Rejected::LinkCongested);
         }

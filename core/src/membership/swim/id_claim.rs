@@ -14,6 +14,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::removal::HeldEpochs;
 use super::rules::Visibility;
 use super::source::response_limit;
 use super::table::Entry;
@@ -299,6 +300,7 @@ impl Membership {
         self.members.phase = Phase::Running;
         self.join_targets.since = cx.now;
         self.id_claim.has_published = true;
+        self.members.local.held_epochs = HeldEpochs::default();
         self.members.table.set_visibility(self.members.local.id, Visibility::Hidden);
         self.members.store_local_record(cx);
         self.members.announce_self(cx);

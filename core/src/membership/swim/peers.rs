@@ -89,6 +89,21 @@ impl<'a> Peers<'a> {
         self.membership.members.shown_state(id)
     }
 
+    /// Returns whether a member of the local view is Alive or Suspect, even if it is shown as Down.
+    pub(crate) fn is_live_despite_damping(self, id: NodeId) -> bool {
+        self.membership.members.table.get(id).is_some_and(|entry| entry.is_shown() && entry.is_live())
+    }
+
+    /// Returns whether a member reports a bad link, in force or not. The member may be this node (rule B29).
+    pub(crate) fn reports_bad_link(self, id: NodeId) -> bool {
+        self.membership.members.reports_bad_link(id)
+    }
+
+    /// Returns whether a member's report of a bad link is in force. The member may be this node (rule B29).
+    pub(crate) fn has_bad_link(self, id: NodeId) -> bool {
+        self.membership.members.has_bad_link(id)
+    }
+
     /// Returns the roster that a member advertises.
     pub(crate) fn roster_ref(self, id: NodeId) -> RosterRef {
         let Members { local, table, .. } = &self.membership.members;

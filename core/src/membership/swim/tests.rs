@@ -16,6 +16,7 @@ mod paths;
 mod processes;
 mod random;
 mod reachability;
+mod removal;
 mod rules;
 pub(super) mod support;
 mod suspicion;

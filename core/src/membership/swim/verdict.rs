@@ -221,6 +221,10 @@ impl Members {
             self.link_monitor.on_other_refutation();
         }
 
+        if claim.incarnation > before.incarnation {
+            self.keep_removal(id, cx);
+        }
+
         self.table.set_verdict(id, claim, timestamp);
         if claim.state != MemberState::Suspect
             && let Some(suspicion) = self.suspicions.remove(&id)
@@ -385,7 +389,7 @@ impl Membership {
 
         let received = Claim::new(incarnation, state);
         if id == self.members.local.id {
-            if removed && incarnation == self.members.local.incarnation() {
+            if removed && self.members.has_held(incarnation) {
                 return self.on_removed(cx);
             }
             return self.on_update_without_boot(received, cx);

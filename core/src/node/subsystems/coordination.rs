@@ -376,7 +376,7 @@ impl Subsystems {
 
     fn advance_election(&mut self, cx: &mut Ctx<'_>) {
         let upper = self.upper.get_mut();
-        if let Some(successor) = upper.election.try_retire(self.membership.peers(), cx) {
+        if let Some(successor) = upper.election.take_due_handover(self.membership.peers(), cx) {
             upper.hand_over(successor, self.membership.peers(), cx);
         }
 

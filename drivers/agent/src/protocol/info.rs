@@ -32,6 +32,9 @@ pub(crate) struct InfoView {
     pub(crate) health: HealthView,
     leader: LeaderView,
     encrypted: bool,
+    /// The locks that the leader has asked this member to yield, because it has a bad link.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) yielding: Vec<String>,
 }
 
 impl InfoView {
@@ -41,6 +44,10 @@ impl InfoView {
         for member in node.members() {
             *members.entry(state_of(node, &member).replace(' ', "_")).or_default() += 1;
         }
+
+        let locks = node.locks();
+        let yielding =
+            locks.own().map(|(name, _)| name).filter(|name| locks.asked_to_yield_at(name).is_some());
 
         Self {
             name: me.as_ref().map(|me| me.name.clone().into_owned()).unwrap_or_default(),
@@ -55,6 +62,7 @@ impl InfoView {
             health: HealthView::of(node, now),
             leader: LeaderView::of(node, now),
             encrypted: node.keyring().is_some(),
+            yielding: yielding.map(str::to_owned).collect(),
         }
     }
 

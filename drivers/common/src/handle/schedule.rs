@@ -33,6 +33,11 @@ macro_rules! schedule_items {
             singleton.is_finished(&singleton.shared().lock())
         }
 
+        fn should_yield(&self) -> bool {
+            let singleton = self.lock.inner.singleton();
+            singleton.is_asked_to_yield(&singleton.shared().lock())
+        }
+
         fn warn(&self, text: &str) {
             self.lock.inner.singleton().shared().warn_of_schedule(text);
         }

@@ -32,7 +32,17 @@ pub struct SingletonUse<W: WakeUp> {
     name: String,
     lease: Duration,
     ttl: Duration,
+    yielding: Yielding,
     state: Mutex<State>,
+}
+
+/// How a singleton reacts if the leader asks it to yield its lock, because this member has a bad link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Yielding {
+    /// The turn ends, as it does at a stop.
+    EndsTurn,
+    /// The task decides. A schedule returns between two runs, so that no job is interrupted.
+    WhenIdle,
 }
 
 #[derive(Debug, Default)]
@@ -54,6 +64,22 @@ impl<W: WakeUp> SingletonUse<W> {
     /// # Errors
     /// The name is empty or too long, or the node is leaving or has stopped.
     pub fn new(shared: &Arc<Shared<W>>, name: String) -> Result<Arc<Self>, Rejected> {
+        Self::with_yielding(shared, name, Yielding::EndsTurn)
+    }
+
+    /// Like [`new`](Self::new), for the task of a schedule. A request to yield does not end its turn.
+    ///
+    /// # Errors
+    /// Fails like [`new`](Self::new).
+    pub fn for_schedule(shared: &Arc<Shared<W>>, name: String) -> Result<Arc<Self>, Rejected> {
+        Self::with_yielding(shared, name, Yielding::WhenIdle)
+    }
+
+    fn with_yielding(
+        shared: &Arc<Shared<W>>,
+        name: String,
+        yielding: Yielding,
+    ) -> Result<Arc<Self>, Rejected> {
         if !(1..=KEY_BYTES_MAX).contains(&name.len()) {
             return Err(Rejected::Oversized { what: Field::Name, len: name.len(), max: KEY_BYTES_MAX });
         }
@@ -69,6 +95,7 @@ impl<W: WakeUp> SingletonUse<W> {
             name,
             lease: election.lease,
             ttl: election.lock_ttl(),
+            yielding,
             state: Mutex::new(State { warn_at, ..State::default() }),
         }))
     }
@@ -140,6 +167,18 @@ impl<W: WakeUp> SingletonUse<W> {
         driver.lock_token(&self.name, self.state().user?)
     }
 
+    /// Returns whether the leader has asked this singleton to yield its lock to a healthy member.
+    #[must_use]
+    pub fn is_asked_to_yield(&self, driver: &Driver) -> bool {
+        driver.node().locks().asked_to_yield_at(&self.name).is_some()
+    }
+
+    /// Returns the time by which the task must have ended, if a request to yield has ended its turn.
+    fn yield_by(&self, driver: &Driver) -> Option<Time> {
+        let asked_at = driver.node().locks().asked_to_yield_at(&self.name)?;
+        (self.yielding == Yielding::EndsTurn).then(|| asked_at + finish_time(stop_grace(self.ttl)))
+    }
+
     /// Returns whether [`poll`](Self::poll) is ready.
     #[must_use]
     pub fn is_ready(&self, driver: &Driver) -> bool {
@@ -196,8 +235,19 @@ impl<W: WakeUp> SingletonUse<W> {
     /// Reports the end of a task, which must precede the release of the lock. After a failure, the next request
     /// backs off, so that other members get the lock first.
     pub fn end_turn(&self, turn: &SingletonTurn<W>, end: TaskEnd) {
-        let is_owned = turn.token(&self.shared.lock()).is_some();
-        let has_failed = end.report(&self.shared, &format!("the singleton {}", quoted(&self.name)), is_owned);
+        let driver = self.shared.lock();
+        let yields = self.is_asked_to_yield(&driver);
+        let is_owned = turn.token(&driver).is_some() && !yields;
+        drop(driver);
+
+        let subject = format!("the singleton {}", quoted(&self.name));
+        if yields {
+            self.log(
+                "task-yielded",
+                &format!("{subject} moves to another member, because this one has a bad link"),
+            );
+        }
+        let has_failed = end.report(&self.shared, &subject, is_owned);
 
         let now = self.shared.clock().now();
         let mut state = self.state();
@@ -245,9 +295,8 @@ impl<W: WakeUp> SingletonTurn<W> {
     /// Returns the fencing token while the task should work.
     #[must_use]
     pub fn token(&self, driver: &Driver) -> Option<u64> {
-        self.singleton
-            .token(driver)
-            .filter(|token| *token == self.token && !self.singleton.is_finished(driver))
+        let must_finish = self.singleton.is_finished(driver) || self.singleton.yield_by(driver).is_some();
+        self.singleton.token(driver).filter(|token| *token == self.token && !must_finish)
     }
 
     /// Returns a client of the registers that is fenced with the token of this turn.
@@ -260,6 +309,7 @@ impl<W: WakeUp> SingletonTurn<W> {
     #[must_use]
     pub fn deadline(&self, driver: &Driver) -> Time {
         let stop_by = self.singleton.state().stop_by.unwrap_or(Time::MAX);
+        let stop_by = stop_by.min(self.singleton.yield_by(driver).unwrap_or(Time::MAX));
         match driver.leave_deadline(&self.singleton.name) {
             _ if driver.is_stopped() => Time::ZERO,
             // A leave ends the token, but the lock stays reserved for the last writes.

@@ -22,6 +22,11 @@ pub trait Holder: Sync {
     fn is_stopping(&self) -> bool {
         !self.is_held()
     }
+    /// Returns whether the lock should pass to another member, because this one has a bad link. No further job
+    /// starts then.
+    fn should_yield(&self) -> bool {
+        false
+    }
     /// Logs an event.
     fn log(&self, event: &str, text: &str);
     /// Logs a warning.

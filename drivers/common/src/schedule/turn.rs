@@ -20,7 +20,8 @@ const READINGS_PER_RECORD: u32 = 60;
 const READINGS_PER_REQUEST: u32 = 3;
 const REQUEST_DELAY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
-/// Waits for the next run, runs it and records its result. Returns early if the turn ends.
+/// Waits for the next run, runs it and records its result. Returns early if the turn ends, or if the holder
+/// should yield.
 ///
 /// # Errors
 /// The job has failed, or this holder cannot continue. The caller should pass the lock on.
@@ -56,7 +57,7 @@ impl<'a, H: Holder> Turn<'a, H> {
     /// Waits for the next run, and returns its stored claim. Returns `None` if the turn ends first.
     async fn claim_next(&self) -> TurnResult<Option<Record>> {
         let mut has_warned = false;
-        while self.holder.is_held() {
+        while self.holder.is_held() && !self.holder.should_yield() {
             let bytes = self.repeat(|| self.holder.read(&self.key)).await?;
             let stored = bytes.as_deref().map(Record::decode).transpose()?;
             if !has_warned && stored.as_ref().is_some_and(|record| has_other_zone_data(self.schedule, record))
@@ -166,11 +167,13 @@ impl<'a, H: Holder> Turn<'a, H> {
             self.holder.sleep(remaining.min(CLOCK_INTERVAL)).await;
 
             // The read must not delay a run that is about to start.
-            if reading % READINGS_PER_REQUEST == 1
-                && remaining > CLOCK_INTERVAL * 2
-                && let Some(claim) = self.read_request(record).await
-            {
-                return Ok(Some(claim));
+            if reading % READINGS_PER_REQUEST == 1 && remaining > CLOCK_INTERVAL * 2 {
+                if self.holder.should_yield() {
+                    break;
+                }
+                if let Some(claim) = self.read_request(record).await {
+                    return Ok(Some(claim));
+                }
             }
             clock = self.read_clock_after(clock)?;
         }

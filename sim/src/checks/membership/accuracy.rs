@@ -3,7 +3,7 @@
 //! With `Hearsay::Believe`, one wrong verdict spreads to all members, so the whole cluster must have been
 //! undisturbed.
 //!
-//! A member is hidden for a bad link only if its link has had a fault, and not for long after the repair
+//! A member is hidden for a bad link only if a fault has damaged most of its links, and not for long after the repair
 //! (rule B29).
 
 use bruit_core::{MemberChange, Time};
@@ -14,7 +14,7 @@ use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
 /// For how many probe intervals the flag of a bad link outlasts the last incident (rule B29).
-const FLAG_PERIODS: u32 = 140;
+pub(super) const FLAG_PERIODS: u32 = 140;
 
 /// Checks that no healthy member is marked down (CM2). The check compares each Down notice with the faults of
 /// the observer, the subject, and the link between them.
@@ -114,6 +114,7 @@ mod tests {
 
         let mut repaired = Fixture::new(3, "CM2");
         repaired
+            .partitions(0, 1)
             .partitions(1, 2)
             .after_secs(1)
             .heals()
@@ -121,6 +122,13 @@ mod tests {
             .hides_for_bad_link(0, 2)
             .assert_passes();
         repaired.after_secs(3_600).hides_for_bad_link(0, 2).assert_violation("n2 is hidden for a bad link");
+    }
+
+    #[test]
+    fn member_hidden_at_the_healthy_end_of_a_bad_link_is_detected() {
+        let mut history = Fixture::new(3, "CM2");
+        history.partitions(0, 2).partitions(1, 2).hides_for_bad_link(0, 3).assert_passes();
+        history.hides_for_bad_link(0, 2).assert_violation("n2 is hidden for a bad link");
     }
 
     #[test]

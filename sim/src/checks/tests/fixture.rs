@@ -47,6 +47,7 @@ struct FakeCluster {
     silently_moved: BTreeSet<usize>,
     loss_ppm: u32,
     bad_link: Option<NodeId>,
+    on_probation: Option<NodeId>,
     ignores_timers: bool,
 }
 
@@ -135,6 +136,14 @@ impl Nodes for FakeCluster {
 
     fn has_bad_link(&self, _: Index, id: NodeId) -> bool {
         self.bad_link == Some(id)
+    }
+
+    fn is_hidden(&self, _: Index, id: NodeId) -> bool {
+        self.bad_link == Some(id) || self.on_probation == Some(id)
+    }
+
+    fn is_ready(&self, index: Index) -> bool {
+        self.node(index).is_some_and(|node| self.bad_link != Some(node.id()))
     }
 
     fn roots(&self, index: Index) -> Option<[u64; 3]> {
@@ -392,6 +401,11 @@ impl Fixture {
 
     pub(crate) fn hides_for_bad_link(&mut self, observer: usize, id: u64) -> &mut Self {
         self.cluster.bad_link = Some(NodeId(id));
+        self.reports(observer, MemberChange::Down, id)
+    }
+
+    pub(crate) fn puts_on_probation(&mut self, observer: usize, id: u64) -> &mut Self {
+        self.cluster.on_probation = Some(NodeId(id));
         self.reports(observer, MemberChange::Down, id)
     }
 

@@ -1,4 +1,5 @@
-//! Link faults that last for minutes: a bad link, and an isolation that outlasts the search for a broadcast.
+//! Faults that last for minutes: a bad link, a crash loop, and an isolation that outlasts the search for a
+//! broadcast.
 
 use core::time::Duration;
 
@@ -14,6 +15,7 @@ impl Builder {
         match self.random.below(20) {
             0 => self.bad_link(),
             1 => self.missed_broadcast(),
+            2 => self.slow_crash_loop(),
             _ => {}
         }
         self.random = main_stream;
@@ -36,6 +38,24 @@ impl Builder {
             Op::Cut { cut, in_flight: InFlight::Drop, flap, lasts: Some(lasts), gray },
         );
         self.plan.safety += lasts;
+    }
+
+    /// Restarts one member until the others put it on probation, and then lets it run (rule B14).
+    fn slow_crash_loop(&mut self) {
+        let interval = self.config.membership.probe_interval.min(Duration::from_secs(1));
+        let node = self.node();
+        if !self.may_crash(node) {
+            return;
+        }
+
+        for _ in 0..4 {
+            self.act(self.plan.safety, Op::Crash { node });
+            let downtime = interval * self.number(15, 25);
+            self.plan.safety += downtime;
+            self.act(self.plan.safety, Op::Restart { node, memory: Memory::Disk });
+            self.plan.safety += interval * 5;
+        }
+        self.plan.safety += interval * 60;
     }
 
     /// Isolates a member during a broadcast, and empties the cache of a member that it may meet first

@@ -14,6 +14,7 @@ use crate::oracle::{AgentId, Links};
 
 /// The queueing discipline of a rate-limited link. A full queue delays a packet by 250 ms.
 const RATE_LIMIT_QDISC: &str = "tbf rate 2mbit burst 4000 limit 65536";
+const BAD_LINK_LOSS_PERCENT: u8 = 80;
 
 #[derive(Debug)]
 struct Namespace(Child);
@@ -145,6 +146,10 @@ impl Network {
             let senders = links.blocked.iter().filter(|&&(_, to)| to == agent);
             let mut rules: Vec<_> =
                 senders.map(|(from, _)| format!("ip saddr {} drop", self.addrs[from.0].ip())).collect();
+            if let Some(sender) = links.bad_link.filter(|sender| *sender != agent) {
+                let sender = self.addrs[sender.0].ip();
+                rules.push(format!("ip saddr {sender} numgen random mod 100 < {BAD_LINK_LOSS_PERCENT} drop"));
+            }
             if links.loss_percent > 0 {
                 rules.push(format!("numgen random mod 100 < {} drop", links.loss_percent));
             }

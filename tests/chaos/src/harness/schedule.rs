@@ -26,6 +26,8 @@ pub(super) enum NetworkFault {
     Loss(u8),
     /// The links of this many hosts have a low rate, and a burst of broadcasts saturates them.
     ThinLinks(usize),
+    /// The first host loses most of the packets that it sends.
+    BadLink,
 }
 
 impl NetworkFault {
@@ -41,6 +43,7 @@ impl NetworkFault {
             Self::OneWayOut => [(order[0], order[1])].into(),
             Self::OneWayIn => [(order[1], order[0])].into(),
             Self::Loss(loss_percent) => return Links { loss_percent, ..Links::default() },
+            Self::BadLink => return Links { bad_link: Some(order[0]), ..Links::default() },
             Self::ThinLinks(hosts) => {
                 return Links {
                     rate_limited_hosts: order[..hosts].iter().copied().collect(),
@@ -139,7 +142,7 @@ const PROCESS_FAULTS: [Fault; 21] = [
     Fault::RosterChange,
 ];
 
-const NETWORK_FAULTS: [NetworkFault; 9] = [
+const NETWORK_FAULTS: [NetworkFault; 10] = [
     NetworkFault::Partition(1),
     NetworkFault::Partition(2),
     NetworkFault::Bridge,
@@ -149,9 +152,10 @@ const NETWORK_FAULTS: [NetworkFault; 9] = [
     NetworkFault::Loss(20),
     NetworkFault::ThinLinks(1),
     NetworkFault::ThinLinks(4),
+    NetworkFault::BadLink,
 ];
 
-const STORM_STEPS: usize = 16;
+const STORM_STEPS: usize = 17;
 
 #[derive(Debug)]
 pub(super) struct Schedule {

@@ -35,6 +35,8 @@ pub(crate) struct Links {
     /// The pairs of sender and receiver between which all packets are dropped.
     pub(crate) blocked: BTreeSet<(AgentId, AgentId)>,
     pub(crate) loss_percent: u8,
+    /// The host that loses most of the packets that it sends.
+    pub(crate) bad_link: Option<AgentId>,
     /// The hosts whose link has a low rate in both directions.
     pub(crate) rate_limited_hosts: BTreeSet<AgentId>,
 }

@@ -169,7 +169,8 @@ impl World {
 
     fn are_linked(&self, a: AgentId, b: AgentId) -> bool {
         let open = !self.links.blocked.contains(&(a, b)) && !self.links.blocked.contains(&(b, a));
-        open && self.is_running(a) && self.is_running(b)
+        let has_bad_link = a != b && self.links.bad_link.is_some_and(|host| host == a || host == b);
+        open && !has_bad_link && self.is_running(a) && self.is_running(b)
     }
 
     /// Returns whether two agents can communicate, directly or through one other agent.
@@ -231,9 +232,10 @@ impl World {
             self.links.rate_limited_hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
         let failed_disk =
             self.failed_disk.map_or_else(String::new, |agent| format!(", failed disk on {agent}"));
+        let bad_link = self.links.bad_link.map_or_else(String::new, |agent| format!(", bad link on {agent}"));
         format!(
             "last fault change at {:.2?}, blocked links [{blocked}], thin links [{rate_limited_hosts}], {loss}% loss, \
-             disk delay {:?}{failed_disk}",
+             disk delay {:?}{failed_disk}{bad_link}",
             self.last_change, self.write_time
         )
     }

@@ -22,7 +22,7 @@ use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
 use crate::coordination::locks::client::{LockRequest, ResponseOutcome};
 use crate::coordination::locks::counters::Reservation;
-use crate::coordination::locks::table::{LockTable, Requester};
+use crate::coordination::locks::table::{Availability, LockTable, Requester};
 use crate::wire::{LockEntry, LockOp, LockSummary};
 
 const LEASE: Duration = Duration::from_secs(12);
@@ -188,9 +188,10 @@ impl World {
     }
 
     fn grant(&self, state: &mut State, name: &str) {
-        let mut winner = state.table.grant(name, |_| !state.is_closing, state.now);
+        let availability = if state.is_closing { Availability::Absent } else { Availability::Healthy };
+        let mut winner = state.table.grant(name, |_| availability, state.now);
         if state.is_legacy && !state.table.counters.take_pending(u64::MAX).is_empty() {
-            winner = winner.or_else(|| state.table.grant(name, |_| true, state.now));
+            winner = winner.or_else(|| state.table.grant(name, |_| Availability::Healthy, state.now));
         }
 
         if let Some(winner) = winner {

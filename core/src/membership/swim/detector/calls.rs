@@ -13,9 +13,9 @@ use crate::wire::{Ping, PingReq};
 const HELPERS: usize = 3;
 
 impl Membership {
-    /// Returns the sequence number for a new series of calls.
-    pub(crate) fn begin_calls(&mut self) -> u32 {
-        self.detector.prober.next_seqs(1)
+    /// Reserves the sequence numbers for a series of `count` calls, and returns the first.
+    pub(crate) fn begin_calls(&mut self, count: u8) -> u32 {
+        self.detector.prober.next_seqs(count)
     }
 
     /// Pings a member directly, through `witness` and through random members, even if it is Down or has no

@@ -6,8 +6,8 @@
 //! bounds assume.
 //!
 //! A member that keeps returning is put on *probation*. The protocol treats it normally, but the local view
-//! shows it as Down until it has not been suspected for some time. This protects applications that rebalance
-//! work on every change.
+//! shows it as Down until it has not been suspected for a few seconds. This protects applications that
+//! rebalance work on every change from a member in a crash loop.
 //!
 //! ```text
 //! Down ── returns, too often ──► on probation, shown as Down ── quiet for long enough ──► shown as Up
@@ -21,9 +21,8 @@ use alloc::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::link_monitor::incident_memory;
 use crate::api::config::Config;
-use crate::api::estimate::suspicion_min;
-use crate::base::backoff::Backoff;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::limits::RETURNS_MAX;
 use crate::base::time::{Time, nanos};
@@ -74,14 +73,15 @@ impl FlapCounts {
     }
 }
 
-/// The upper bound of [`probation_period`].
-const PROBATION_MAX: Duration = Duration::from_secs(600);
+/// A probation lasts this fraction of the time for which a flag outlasts its cause: ten seconds with `lan`.
+const PROBATIONS_PER_FLAG: u32 = 12;
 
-/// Returns how long a flapping member must remain unsuspected before the view shows it as live again. This is
-/// the maximum suspicion timeout, doubled for each return from Down.
-fn probation_period(config: &Config, members: u32, returns: u8) -> Duration {
-    let longest = suspicion_min(config, members) * u32::from(config.membership.suspicion_max_mult);
-    Backoff::new(longest, PROBATION_MAX).nth(returns.min(RETURNS_MAX))
+/// Returns how long a flapping member must remain unsuspected before the view shows it as live again.
+///
+/// The period is brief, because the member does not know that it is hidden, and reports itself as ready. Only
+/// a member's own flag may hide it for long (rule B29).
+fn probation_period(config: &Config) -> Duration {
+    incident_memory(config) / PROBATIONS_PER_FLAG
 }
 
 impl Members {
@@ -123,7 +123,7 @@ impl Members {
         if starts_probation
             || needs_timer && (state == MemberState::Suspect || self.local_probation(id).is_none())
         {
-            let until = cx.now + probation_period(cx.config, self.cluster_size(), returns);
+            let until = cx.now + probation_period(cx.config);
             self.deadlines.arm(Timer::Probation(id), until, cx.now);
         }
 

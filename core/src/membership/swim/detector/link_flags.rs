@@ -1,7 +1,7 @@
 //! Decides which flags of bad links are *in force*, and hides their members from the view (rule B29).
 //!
 //! The inputs are records and the roster, which all members share, so the views agree. Like local probation,
-//! a flag changes only the view. The member stays live for broadcasts, elections and locks.
+//! a flag changes only the view. The member stays live for broadcasts, votes and locks.
 
 use alloc::collections::BTreeSet;
 
@@ -24,6 +24,13 @@ use crate::wire::Capability;
 const TOO_MANY_ONE_IN: usize = 4;
 /// Nearly all flags have cleared if at most one in this many members has one.
 const FEW_ONE_IN: usize = 16;
+/// The smallest cluster that hides a member. Two members cannot tell whose link is bad.
+const HIDING_MEMBERS_MIN: usize = 3;
+
+/// Returns the most flags that can be in force among this many live members.
+fn flags_max(members: usize) -> usize {
+    if members < HIDING_MEMBERS_MIN { 0 } else { (members / TOO_MANY_ONE_IN).max(1) }
+}
 
 /// Whether too many members have set their flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,7 +77,7 @@ impl LinkFlags {
 
     /// Updates the surge, and returns whether all flags must be ignored.
     fn update_surge(&mut self, members: usize, cx: &Ctx<'_>) -> bool {
-        let are_too_many = self.flagged.len() * TOO_MANY_ONE_IN > members;
+        let are_too_many = self.flagged.len() > flags_max(members);
         let are_few = self.flagged.len() <= (members / FEW_ONE_IN).max(1);
 
         // Only a new flag starts a surge. A join or a partition shrinks the view of single members, which
@@ -99,6 +106,11 @@ impl Members {
     /// Returns whether a member's flag is in force. The member may be this node.
     pub(crate) fn has_bad_link(&self, id: NodeId) -> bool {
         self.link_flags.in_force.contains(&id)
+    }
+
+    /// Returns whether a live member has set its flag, in force or not. The member may be this node.
+    pub(crate) fn reports_bad_link(&self, id: NodeId) -> bool {
+        self.link_flags.flagged.contains(&id)
     }
 
     pub(crate) fn has_link_flags(&self) -> bool {

@@ -107,10 +107,17 @@ impl Probe {
         if self.acks.path && is_published { ProbeAcks { record: true, path: false } } else { self.acks }
     }
 
-    /// Returns whether several helpers were asked, and none responded. One silent helper may have failed
-    /// itself.
-    const fn is_silent(self) -> bool {
-        self.helpers > 1 && self.nacks == 0 && self.helper.is_none()
+    /// Returns whether the helpers' silence points to this node's link. `bystanders` is the number of live
+    /// members that could have helped.
+    const fn is_silent(self, bystanders: usize) -> bool {
+        let has_no_response = self.nacks == 0 && self.helper.is_none();
+        match self.helpers {
+            0 => false,
+            // One silent helper may have failed itself, so it counts only if nobody else could be asked, and
+            // the target is silent too.
+            1 => has_no_response && bystanders <= 1 && !self.is_acked(),
+            _ => has_no_response,
+        }
     }
 
     /// Returns the local health penalty if the probe fails. Each helper that did not even send a nack
@@ -487,8 +494,10 @@ impl Detector {
             is_conclusive
         });
 
+        // Neither this node nor the target can help.
+        let bystanders = members.table.live().saturating_sub(2);
         for probe in ended.iter().copied() {
-            if probe.is_silent() {
+            if probe.is_silent(bystanders) {
                 members.link_monitor.on_silent_probe();
             } else {
                 members.link_monitor.on_answered_probe();

@@ -218,11 +218,10 @@ impl Identity {
             || epoch <= self.first_epoch.max(PLAUSIBLE_EPOCH_END).saturating_add(TEN_YEARS)
     }
 
-    /// Sets this process's seniority when it claims the id. The lower seniority wins an id conflict. The
-    /// value is one less than `lowest`, the lowest that members reported for the id, or else the current
-    /// epoch.
-    pub(in crate::membership::swim) fn init_seniority(&mut self, lowest: Option<u64>) {
-        self.rank.seniority = lowest.map_or(self.incarnation.epoch, |lowest| lowest.saturating_sub(1));
+    /// Sets this process's seniority when it claims the id. The lower seniority wins an id conflict. It is
+    /// the current epoch, unless reports about earlier processes have determined it.
+    pub(in crate::membership::swim) fn init_seniority(&mut self, determined: Option<u64>) {
+        self.rank.seniority = determined.unwrap_or(self.incarnation.epoch).min(Incarnation::EPOCH_END);
     }
 
     /// Finalises this process's priority in id conflicts (its rank) at its first contact with another

@@ -109,9 +109,17 @@ impl Waiting {
         self.holder.map(|holder| holder.incarnation)
     }
 
-    /// Returns the lowest seniority reported for the id.
-    pub(in crate::membership::swim) const fn seniority(&self) -> Option<u64> {
-        if self.seniority == u64::MAX { None } else { Some(self.seniority) }
+    /// Returns the seniority with which this process claims the id, if any was reported.
+    ///
+    /// A successor outranks all its predecessors. But if the last report showed a live holder elsewhere, only
+    /// this process has lost contact, and it must not stop that holder when the contact returns.
+    pub(in crate::membership::swim) fn seniority(&self) -> Option<u64> {
+        // A live holder is challenged only after the reports about it have stopped.
+        let may_serve = |holder: &Holder| holder.state.is_live() && self.challenge.is_some();
+        match self.holder.filter(may_serve) {
+            Some(holder) => holder.seniority.checked_add(1),
+            None => (self.seniority != u64::MAX).then(|| self.seniority.saturating_sub(1)),
+        }
     }
 
     /// Handles a join target's response.
@@ -435,7 +443,7 @@ mod tests {
 
         waiting.on_answer(addr(2), NameState::Held(holder_in(MemberState::Left, 5)), end);
         assert_eq!(steps(&mut waiting, end), [Next::ClaimId], "the newest answer counts");
-        assert_eq!((waiting.reported(), waiting.seniority()), (Some(Incarnation::first(5)), Some(4)));
+        assert_eq!((waiting.reported(), waiting.seniority()), (Some(Incarnation::first(5)), Some(3)));
     }
 
     // Rule A2a.

@@ -20,6 +20,7 @@ use crate::base::time::Time;
 use crate::membership::swim::id_claim::PendingReseed;
 use crate::membership::swim::id_claim::identity::{Identity, Reaction, UpdateWithBoot};
 use crate::membership::swim::paths::ObservedAddr;
+use crate::membership::swim::removal::HeldEpochs;
 use crate::membership::swim::rules::{self, Claim, Visibility};
 use crate::membership::swim::table::Update;
 use crate::membership::swim::{Members, Membership, Reply, Source};
@@ -34,6 +35,7 @@ use crate::wire::{
 pub(in crate::membership::swim) struct LocalMember {
     pub(in crate::membership::swim) id: NodeId,
     pub(in crate::membership::swim) identity: Identity,
+    pub(in crate::membership::swim) held_epochs: HeldEpochs,
     pub(in crate::membership::swim) addr: SocketAddr,
     /// The listening port, if the application has specified one, or else 0.
     pub(in crate::membership::swim) port: u16,
@@ -85,6 +87,7 @@ impl LocalMember {
         Self {
             id: boot.id,
             identity: Identity::new(epoch, boot_number),
+            held_epochs: HeldEpochs::default(),
             addr: boot.addr,
             port: boot.addr.port(),
             has_learned_addr: false,
@@ -240,6 +243,7 @@ impl Members {
         let id = self.local.id;
         let incarnation = self.local.incarnation();
         let record = self.local.record();
+        self.local.held_epochs.note(incarnation);
         cx.link.set_incarnation(incarnation);
         self.table.set_verdict(id, Claim::new(incarnation, MemberState::Alive), cx.now.as_nanos());
 
@@ -298,7 +302,7 @@ impl Membership {
         }
 
         let before = self.members.local.incarnation();
-        if removed && incarnation == before && [0, self.members.local.boot()].contains(&boot) {
+        if removed && self.members.has_held(incarnation) && [0, self.members.local.boot()].contains(&boot) {
             return self.on_removed(cx);
         }
         if boot == 0 {
@@ -403,15 +407,6 @@ impl Membership {
             self.members.jump_epoch(used, cx);
         } else {
             self.on_update_without_boot(Claim::new(used, MemberState::Alive), cx);
-        }
-    }
-
-    /// Stops, because an operator has removed this node (rule A7).
-    pub(in crate::membership::swim) fn on_removed(&mut self, cx: &mut Ctx<'_>) {
-        if self.members.phase == Phase::Running {
-            self.members.mark_self_left(cx);
-            cx.out.notify(Notice::Removed);
-            self.stop(Phase::Ended, cx);
         }
     }
 }

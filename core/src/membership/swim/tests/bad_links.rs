@@ -166,20 +166,100 @@ fn members_without_flap_damping_neither_report_nor_hide_a_bad_link() {
     assert!(!lan.has_link_report());
 }
 
+#[test]
+fn one_flag_among_three_members_is_in_force_but_two_are_not() {
+    let mut lan = converged(3);
+    lan.lossy_senders = vec![3];
+    lan.run(120_000);
+    assert!((1..=2).all(|id| lan.hidden_at(id) == [3]));
+    assert_eq!(lan.nodes[&3].readiness(lan.now), Readiness::BadLink);
+
+    let mut lan = converged(3);
+    lan.flag_link(3, true);
+    lan.flag_link(2, true);
+    assert!(lan.hidden_at(1).is_empty());
+}
+
+#[test]
+fn two_members_never_hide_each_other_for_a_flag() {
+    let mut lan = converged(2);
+    lan.flag_link(2, true);
+    assert!(lan.hidden_at(1).is_empty());
+}
+
+#[test]
+#[ignore = "long"]
+fn loss_of_a_quarter_on_all_links_flags_none_of_three_members() {
+    let mut lan = converged(3);
+    lan.loss = 25;
+    for _ in 0..720 {
+        lan.run(10_000);
+        assert!(!lan.has_link_report());
+    }
+}
+
+#[test]
+fn a_flagged_voter_stays_unready_while_it_has_healthy_voters_on_probation() {
+    let mut lan = converged(5);
+    let nodes = [1, 2, 3].map(|id| (NodeId(id), Seat::voter(format!("node-{id}")))).into();
+    lan.command(1, Command::ChangeRoster(RosterChange::Replace(Roster { nodes, ..Roster::default() })));
+    lan.run(3_000);
+    lan.flag_link(1, true);
+
+    for _ in 0..5 {
+        lan.side.insert(1, 1);
+        lan.run(20_000);
+        lan.side.clear();
+        lan.run(8_000);
+        for _ in 0..12 {
+            lan.run(1_000);
+            assert!(!lan.nodes[&1].readiness(lan.now).is_ready());
+        }
+    }
+}
+
+// Rule B14.
+#[test]
+fn a_member_in_a_crash_loop_is_shown_ten_seconds_after_its_last_restart() {
+    let mut lan = converged(3);
+    for epoch in 2..8 {
+        lan.nodes.remove(&3);
+        lan.run(12_000);
+        lan.start(boot(3, epoch << 40), &Config::lan("test"));
+        lan.run(2_000);
+    }
+    assert_eq!(lan.hidden_at(1), [3]);
+
+    lan.run(9_000);
+    assert!(lan.hidden_at(1).is_empty());
+}
+
+/// Returns how many of 100 datagrams of its application the first node accepts.
+fn accepted_datagrams(lan: &mut Lan) -> usize {
+    lan.answers.clear();
+    for _ in 0..100 {
+        lan.event(1, Event::Command(Command::SendDatagram { to: NodeId(2), port: 1, bytes: Vec::new() }));
+    }
+    lan.answers.iter().filter(|(_, answer)| answer.is_ok()).count()
+}
+
 // Rule G10.
 #[test]
-fn datagrams_of_the_application_are_shed_only_while_probes_fail() {
-    let accepted = |lan: &mut Lan| {
-        lan.answers.clear();
-        for _ in 0..100 {
-            lan.event(1, Event::Command(Command::SendDatagram { to: NodeId(2), port: 1, bytes: Vec::new() }));
-        }
-        lan.answers.iter().filter(|(_, answer)| answer.is_ok()).count()
-    };
-
+fn datagrams_of_the_application_are_shed_while_acks_are_late() {
     let mut lan = converged(4);
-    assert_eq!(accepted(&mut lan), 100);
-    lan.inbound_blocked = vec![1];
-    lan.run(3_000);
-    assert!(accepted(&mut lan) < 70);
+    assert_eq!(accepted_datagrams(&mut lan), 100);
+
+    lan.delay = Config::lan("test").membership.probe_timeout;
+    lan.run(5_000);
+    assert!(accepted_datagrams(&mut lan) < 70);
+}
+
+// Rule G10.
+#[test]
+fn datagrams_of_the_application_are_not_shed_after_an_outage() {
+    let mut lan = converged(4);
+    lan.side.insert(1, 1);
+    lan.run(5_000);
+    lan.side.clear();
+    assert_eq!(accepted_datagrams(&mut lan), 100);
 }

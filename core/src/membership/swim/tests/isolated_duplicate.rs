@@ -69,3 +69,23 @@ fn duplicate_that_met_another_member_first_is_the_survivor() {
     lan.run(30_000);
     assert_eq!([lan.nodes[&2].phase(), lan.nodes[&ISOLATED].phase()], [Phase::Ended, Phase::Running]);
 }
+
+// Rule A2a.
+#[test]
+fn duplicate_that_loses_contact_during_its_wait_yields_to_the_live_holder() {
+    let config = Config::lan("test");
+    let mut lan = Lan::with(2, &config);
+    lan.run(3_000);
+
+    // The duplicate learns that its id is in use, and then receives nothing until it has taken the id.
+    let mut duplicate = boot(2, 100 * SECOND);
+    duplicate.addr = addr(ISOLATED);
+    lan.start_with_seeds(ISOLATED, duplicate, &config, &[1]);
+    lan.run(100);
+    lan.inbound_blocked.push(ISOLATED);
+    lan.run(10_000);
+    assert_eq!(lan.nodes[&ISOLATED].phase(), Phase::Running);
+
+    lan.inbound_blocked.clear();
+    assert_the_serving_member_stays(lan);
+}

@@ -51,7 +51,7 @@ fn stop_check_finds_a_failed_idle_disk_without_costing_the_leader() {
     assert!(cluster.check_stop(None).is_ok(), "the first start ends");
     let started = cluster.lan.now;
     assert!(cluster.check_stop(None).is_ok());
-    assert!(cluster.lan.now.since(started) <= Duration::from_millis(100));
+    assert!(cluster.lan.now.since(started) <= Duration::from_millis(250));
 
     let leaders = cluster.lan.leaders();
     cluster.lan.stalled_slot = Some(Slot::Lease);
@@ -76,6 +76,50 @@ fn stop_check_refuses_to_stop_the_only_member_between_two_voters() {
 
     cluster.start([4], |_| {});
     assert!(cluster.check_stop(None).is_ok(), "a member without a vote forwards too");
+}
+
+// Rule J9.
+#[test]
+fn stop_check_refuses_if_the_majority_needs_a_voter_with_a_flag() {
+    let mut cluster = Cluster::running(3);
+    assert!(cluster.check_stop(None).is_ok());
+    cluster.lan.flag_link(3, true);
+    cluster.lan.flag_link(2, true);
+    assert!(!cluster.lan.nodes[&1].has_bad_link(NodeId(3)), "two flags among three are ignored");
+
+    let obstacle = cluster.check_stop(Some(2)).expect_err("the third voter is needed");
+    assert!(obstacle.contains("node-3 reports a bad link"), "{obstacle}");
+
+    cluster.lan.flag_link(3, false);
+    assert!(cluster.check_stop(Some(2)).is_ok());
+}
+
+// Rule J9.
+#[test]
+fn stop_check_refuses_if_a_needed_voter_misses_most_calls() {
+    let mut cluster = Cluster::running(3);
+    assert!(cluster.check_stop(None).is_ok());
+
+    cluster.lan.lossy_senders = vec![3];
+    for _ in 0..3 {
+        assert!(cluster.check_stop(Some(2)).is_err());
+    }
+}
+
+// Rule J9.
+#[test]
+fn stop_check_passes_quickly_despite_a_loss_of_ten_percent() {
+    let mut cluster = Cluster::running(3);
+    assert!(cluster.check_stop(None).is_ok());
+    cluster.lan.loss = 10;
+
+    let mut quick = 0;
+    for _ in 0..50 {
+        let started = cluster.lan.now;
+        let has_passed = cluster.check_stop(None).is_ok();
+        quick += usize::from(has_passed && cluster.lan.now.since(started) <= Duration::from_secs(2));
+    }
+    assert!(quick >= 45, "{quick} of 50");
 }
 
 // Rule J9.

@@ -25,6 +25,7 @@ use crate::client::connection::EXIT_OUTCOME_UNKNOWN;
 use crate::client::kv::unexpected_reply;
 use crate::client::registers::{EXIT_UNAVAILABLE, Session, read_fence};
 use crate::client::schedules::unix_seconds;
+use crate::protocol::info::InfoView;
 use crate::protocol::registers::FenceView;
 use crate::protocol::{Reply, Request};
 
@@ -33,10 +34,17 @@ pub(super) fn run(
     command: &[OsString],
     control: Option<PathBuf>,
 ) -> Result<(), Failure> {
-    let result = ProcessHolder::new(command, control)
+    let result = ProcessHolder::new(schedule.name(), command, control)
         .map_err(|failure| failure.to_string())
         .and_then(|holder| run_next_blocking(schedule, &holder).map_err(|error| error.to_string()));
     result.map_err(|text| Failure::Refused(format!("{} failed: {text}", quoted(schedule.name()))))
+}
+
+fn read_info(control: Option<PathBuf>) -> Result<InfoView, Failure> {
+    let Reply::Info(info) = Session::open(control)?.request(&Request::Info {})? else {
+        return Err(unexpected_reply());
+    };
+    Ok(*info)
 }
 
 /// How far the holder has come. It sends each step to `bruit schedule` as one byte, through its standard
@@ -49,6 +57,7 @@ pub(super) enum Progress {
 }
 
 struct ProcessHolder<'a> {
+    lock: &'a str,
     command: &'a [OsString],
     control: Option<PathBuf>,
     fence: Option<FenceView>,
@@ -61,12 +70,11 @@ struct ProcessHolder<'a> {
 }
 
 impl<'a> ProcessHolder<'a> {
-    fn new(command: &'a [OsString], control: Option<PathBuf>) -> Result<Self, Failure> {
+    fn new(lock: &'a str, command: &'a [OsString], control: Option<PathBuf>) -> Result<Self, Failure> {
         let stop = SignalPipe::new(not_ignored([SIGHUP, SIGINT, SIGTERM])).map_err(Failure::refused)?;
-        let Reply::Info(info) = Session::open(control.clone())?.request(&Request::Info {})? else {
-            return Err(unexpected_reply());
-        };
+        let info = read_info(control.clone())?;
         Ok(Self {
+            lock,
             command,
             control,
             fence: read_fence(FenceArgs { fenced: true })?,
@@ -120,6 +128,11 @@ impl Holder for ProcessHolder<'_> {
     fn is_stopping(&self) -> bool {
         // After the loss of the lock, the agent can hardly store the record.
         timer::wait([self.stop.as_fd()], PollTimeout::ZERO)
+    }
+
+    fn should_yield(&self) -> bool {
+        // If the agent does not respond, the next register request reports that.
+        read_info(self.control.clone()).is_ok_and(|info| info.yielding.iter().any(|lock| lock == self.lock))
     }
 
     fn log(&self, _event: &str, text: &str) {

@@ -334,7 +334,7 @@ impl World {
     fn claim_id(&mut self, reported: Option<(Incarnation, u64)>) {
         let newcomer = &mut self.processes[NEW];
         newcomer.status = Status::Running;
-        newcomer.identity.init_seniority(reported.map(|(_, seniority)| seniority));
+        newcomer.identity.init_seniority(reported.map(|(_, seniority)| seniority.saturating_sub(1)));
         if let Some((incarnation, _)) =
             reported.filter(|(reported, _)| *reported >= newcomer.identity.incarnation())
         {
