@@ -24,7 +24,7 @@ jobs:
       matrix:
         steps: [format python_lints mutants_fit lints docs, tests tour, scenarios]
     env:
-      # The runner has multicast, link-local IPv6, /dev/full and Chrome, so no test may skip itself.
+      # The runner has multicast, link-local IPv6 and /dev/full, so no test may skip itself.
       BRUIT_NO_SKIP: 1
     steps:
       - uses: actions/checkout@v7

@@ -16,3 +16,6 @@ pub(crate) use bruit_core::app::mixing::{mix, scale};
 pub(crate) use hash::hash_bytes;
 pub(crate) use lookup::Lookup;
 pub(crate) use random::{Purpose, Streams};
+
+/// For how many probe intervals the flag of a bad link outlasts the last incident (rule B29).
+pub(crate) const FLAG_PERIODS: u32 = 140;

@@ -26,6 +26,7 @@
 //! # Ok::<(), bruit_sim::scenario::ScenarioError>(())
 //! ```
 
+mod idle_faults;
 mod rejections;
 mod run;
 

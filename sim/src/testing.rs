@@ -36,8 +36,10 @@ mod final_states;
 mod fuzz;
 mod hints;
 mod hosted;
+mod liveness;
 mod nodes;
 pub(crate) mod options;
+mod output;
 mod progress;
 pub(crate) mod properties;
 pub(crate) mod run;
@@ -103,7 +105,7 @@ pub const DEPLOYMENT_FAULTS: &[Kind] = &[
 /// [`Test::run`] runs the test.
 ///
 /// Each seed produces a different cluster, faults and requests. At the end of a run, all faults heal and
-/// crashed processes restart.
+/// crashed processes restart, unless the test may [lose a member](Test::lose_a_member).
 #[must_use = "a test does nothing until `run`"]
 pub fn check<A: App>(new: impl Fn() -> A + Send + Sync + 'static) -> Test<A> {
     check_with(|| (), move |()| new())
@@ -252,6 +254,16 @@ impl<A: App> Test<A> {
         self
     }
 
+    /// Lets two of five runs lose one member permanently, to test the failover. A majority of the voters remains.
+    ///
+    /// Without this option, every crashed process restarts before the liveness properties are evaluated. With it,
+    /// they are evaluated once the others have noticed the loss, and must hold for the remaining members.
+    #[doc(alias("failover", "permanent failure"))]
+    pub const fn lose_a_member(mut self) -> Self {
+        self.options.loses_member = true;
+        self
+    }
+
     /// Limits the link of each initial member to `kbit` kbit/s, with a queue of 64 KiB, until the faults
     /// heal. See [`Sim::set_link_rate`](crate::Sim::set_link_rate).
     pub const fn link_rate(mut self, kbit: u32) -> Self {
@@ -346,8 +358,8 @@ impl<A: App> Test<A> {
         self
     }
 
-    /// Adds a liveness property, which must become true after all faults have healed, and then hold for 2 s.
-    /// [`within`](Self::within) sets the time limit.
+    /// Adds a liveness property, which must become true after all faults have healed, and then hold without
+    /// an interruption for 2 s. [`within`](Self::within) sets the time limit.
     pub fn finally(
         self,
         name: impl AsRef<str>,
@@ -377,6 +389,9 @@ impl<A: App> Test<A> {
     }
 
     /// Sets the time limit for [`finally`](Self::finally) properties, measured from healing; 60 s by default.
+    ///
+    /// If a fault of its links has left a member [hidden](bruit_core::Node::has_bad_link), the time starts when that
+    /// member is shown again, which takes at most two minutes with `lan`.
     pub fn within(mut self, within: Duration) -> Self {
         self.options.within = within;
         self
@@ -419,7 +434,7 @@ impl<A: App> Test<A> {
     /// Panics if `BRUIT_SEED` is set to anything other than a seed or a range of seeds, or if the
     /// [`extended_config`](Self::extended_config) is invalid.
     pub fn try_run(&self) -> Result<(), Box<Failure>> {
-        let Some(path) = std::env::var_os("BRUIT_INPUT") else {
+        let Some(path) = std::env::var_os("BRUIT_INPUT").filter(|path| !path.is_empty()) else {
             return self.try_run_with_summary().map(drop);
         };
 

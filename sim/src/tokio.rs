@@ -226,6 +226,16 @@ impl<S: 'static> Test<S> {
         self
     }
 
+    /// Lets two of five runs lose one member permanently, to test the failover. A majority of the voters remains.
+    ///
+    /// Without this option, every crashed process restarts before the liveness properties are evaluated. With it,
+    /// they are evaluated once the others have noticed the loss, and must hold for the remaining members.
+    #[doc(alias("failover", "permanent failure"))]
+    pub const fn lose_a_member(mut self) -> Self {
+        self.inner.options.loses_member = true;
+        self
+    }
+
     /// Disables one kind of fault.
     pub fn without(mut self, fault: Kind) -> Self {
         self.inner.options.faults.retain(|kind| *kind != fault);
@@ -260,7 +270,8 @@ impl<S: 'static> Test<S> {
         self
     }
 
-    /// Adds a liveness property, which must become true after all faults have healed, and then hold for 2 s.
+    /// Adds a liveness property, which must become true after all faults have healed, and then hold without
+    /// an interruption for 2 s.
     pub fn finally(
         self,
         name: impl AsRef<str>,
@@ -320,6 +331,9 @@ impl<S: 'static> Test<S> {
     }
 
     /// Sets the time limit for liveness properties, measured from healing; 60 s by default.
+    ///
+    /// If a fault of its links has left a member [hidden](bruit_core::Node::has_bad_link), the time starts when that
+    /// member is shown again, which takes at most two minutes with `lan`.
     pub const fn within(mut self, within: Duration) -> Self {
         self.inner.options.within = within;
         self

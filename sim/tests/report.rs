@@ -5,7 +5,6 @@
 #[path = "playground/example.rs"]
 mod playground_example;
 
-use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
@@ -77,8 +76,8 @@ fn oversized_or_unwritable_report_is_rejected() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("cannot write nowhere/run.html: "));
 }
 
-/// Returns the DOM of a page after its scripts have run, or `None` if no browser is installed.
-fn render_in_browser(name: &str, page: &str) -> Option<String> {
+/// Returns the DOM of a page after its scripts have run. `CHROMIUM` names the browser.
+fn render_in_browser(name: &str, page: &str) -> String {
     let file = temp_path(&format!("{name}-shown.html"));
     let profile = temp_path(&format!("{name}-profile"));
     std::fs::write(&file, page).expect("the file is written");
@@ -92,27 +91,20 @@ fn render_in_browser(name: &str, page: &str) -> Option<String> {
         arguments.push("--no-sandbox");
     }
 
-    let run = |browser: &&str| {
-        let mut command = Command::new(browser);
-        command.args(&arguments).arg(format!("--user-data-dir={}", profile.display()));
-        command.args(["--virtual-time-budget=2000", "--window-size=1200,800", "--dump-dom"]);
-        match command.arg(format!("file://{}", file.display())).output() {
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            output => Some(output.expect("the browser starts")),
-        }
-    };
+    let mut command = Command::new(std::env::var_os("CHROMIUM").unwrap_or_else(|| "chromium".into()));
+    command.args(&arguments).arg(format!("--user-data-dir={}", profile.display()));
+    command.args(["--virtual-time-budget=2000", "--window-size=1200,800", "--dump-dom"]);
+    let output = command.arg(format!("file://{}", file.display())).output().expect("the browser starts");
 
-    let output = ["chromium", "chromium-browser", "google-chrome", "chrome"].iter().find_map(run);
     std::fs::remove_file(&file).expect("the file exists");
     let _ = std::fs::remove_dir_all(&profile);
-
-    let may_skip = std::env::var_os("BRUIT_NO_SKIP").is_none();
-    assert!(output.is_some() || may_skip, "BRUIT_NO_SKIP is set, but no browser is on the PATH");
-    output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned())
+    assert!(output.status.success(), "the browser has failed: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 #[test]
-fn failure_report_responds_to_keyboard_and_mouse_input() {
+#[ignore = "browser"]
+fn failure_report_responds_to_keyboard_and_mouse_input_in_a_browser() {
     // This script simulates user input and writes each result to an `<output>` element.
     let script = r##"<script>
         const tell = (id) => { const text = detail.textContent; html(document.body, "output", text, { id }); };
@@ -122,9 +114,7 @@ fn failure_report_responds_to_keyboard_and_mouse_input() {
         press("f"); press("ArrowDown"); tell("moved");
         detail.querySelector("[data-datagram]").click(); tell("datagram");
     </script></body>"##;
-    let Some(dom) = render_in_browser("late", &page("late", SCENARIO, 1).replace("</body>", script)) else {
-        return eprintln!("skipped: neither chromium nor google-chrome is on the PATH");
-    };
+    let dom = render_in_browser("late", &page("late", SCENARIO, 1).replace("</body>", script));
 
     let output_of = |id: &str| {
         let (_, rest) =
@@ -159,7 +149,8 @@ step = [
 "#;
 
 #[test]
-fn report_shows_who_holds_locks_and_shards_during_a_partition() {
+#[ignore = "browser"]
+fn report_shows_who_holds_locks_and_shards_in_a_browser() {
     let script = r#"<script>
         const tell = (text) => html(document.body, "output", text);
         const box = map.getBoundingClientRect();
@@ -170,10 +161,7 @@ fn report_shows_who_holds_locks_and_shards_during_a_partition() {
         tell(detail.textContent);
         tell(`${document.images.length} images, ${overlaps.length} overlaps, ${run.wrong.at(-1)} outdated`);
     </script></body>"#;
-    let Some(dom) = render_in_browser("takeover", &page("takeover", TAKEOVER, 0).replace("</body>", script))
-    else {
-        return eprintln!("skipped: neither chromium nor google-chrome is on the PATH");
-    };
+    let dom = render_in_browser("takeover", &page("takeover", TAKEOVER, 0).replace("</body>", script));
 
     let outputs: Vec<&str> = dom.split("<output>").skip(1).collect();
     let [lock, member, counts] = outputs[..] else { panic!("the script failed after {outputs:?}") };

@@ -43,4 +43,5 @@ mod sweep;
 mod testing;
 mod tickets;
 mod traffic;
+mod verdicts;
 mod wide_area;

@@ -19,10 +19,12 @@ LEASE = 2.0
 
 def link(build: Path, program: Path, worker: str = "worker.rs") -> Path:
     """Compiles a worker against the newest library in a build directory."""
-    deps = build / "deps"
-    library = max(deps.glob("libbruit_udp-*.rlib"), key=os.path.getmtime)
+    # The layout below the directory differs between the versions of Cargo.
+    library = max(build.rglob("libbruit_udp-*.rlib"), key=os.path.getmtime)
+    folders = sorted({file.parent for file in build.rglob("lib*") if file.is_file()})
     source = Path(__file__).with_name(worker)
-    options = ["--edition=2024", f"-Ldependency={deps}", f"--extern=bruit_udp={library}"]
+    options = ["--edition=2024", f"--extern=bruit_udp={library}"]
+    options += [f"-Ldependency={folder}" for folder in folders]
     subprocess.run(["rustc", *options, str(source), "-o", str(program)], check=True)
     return program
 

@@ -82,7 +82,7 @@ impl<S: FnMut(Line)> Timeline<S> {
 impl<P: Process, S: FnMut(Line)> Check<Cluster<P>> for Timeline<S> {
     fn observe(&mut self, event: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
         if let Some((node, kind, text)) = line(event, self.detail) {
-            (self.sink)(Line { at: cluster.now(), node, kind, text });
+            (self.sink)(Line { at: cluster.now(), node, kind, text: bruit_core::text::escaped(&text) });
         }
         Ok(())
     }
@@ -251,6 +251,8 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
         Notice::Register { id, result } => (detail >= Detail::Notices)
             .then(|| format!("completes register request {}: {}", id.0, describe_register_result(result))),
         Notice::RequestWaiting { .. } => None,
+        Notice::Datagram { from, bytes, .. } => (detail >= Detail::Notices)
+            .then(|| format!("receives a datagram from {from}{}", describe_payload("", bytes))),
         Notice::StartupWait(wait) => (detail >= Detail::Notices)
             .then(|| format!("waits for {:.1?}: {:?}", wait.remaining, wait.reason)),
         Notice::RequestCancelled { id, .. } => {

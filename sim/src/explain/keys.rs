@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bruit_core::Node;
 use bruit_core::kv::{Change, Cursor};
 
 use super::Input;
@@ -12,6 +13,31 @@ use crate::process::Process;
 
 /// The maximum number of keys that one line lists.
 const KEYS_MAX: usize = 6;
+
+/// A new value of a key, or its deletion.
+#[derive(Debug)]
+pub(crate) struct KeyChange {
+    pub(crate) key: String,
+    /// The key with its value, for a timeline.
+    pub(crate) text: String,
+}
+
+impl KeyChange {
+    pub(super) fn new(key: &str, value: Option<&[u8]>) -> Self {
+        let value = value.map_or_else(|| " deleted".to_owned(), |bytes| describe_payload("", bytes));
+        Self { key: key.to_owned(), text: format!("{key}{value}") }
+    }
+
+    /// Lists the first few changes, and counts the rest.
+    pub(super) fn list(changes: &[Self]) -> String {
+        let mut texts: Vec<String> =
+            changes.iter().take(KEYS_MAX).map(|change| change.text.clone()).collect();
+        if changes.len() > KEYS_MAX {
+            texts.push(format!("{} more", changes.len() - KEYS_MAX));
+        }
+        texts.join(", ")
+    }
+}
 
 /// A cursor into each member's KV changes. The explanation already describes the changes before the cursor.
 #[derive(Debug, Default)]
@@ -25,18 +51,23 @@ impl Keys {
         input: &Input,
         cluster: &Cluster<P>,
     ) -> Option<String> {
-        let changes = self.changes(node, cluster)?;
+        let changes = self.changes(node, cluster);
+        if changes.is_empty() {
+            return None;
+        }
+
+        let changes = format!("has {}", KeyChange::list(&changes));
         Some(match input {
             Input::Datagram { from, sent, .. } => {
                 format!("{changes}, carried by the datagram that {from} sent at {sent}")
             }
-            Input::Local => changes,
+            Input::Local | Input::MapWrite => changes,
         })
     }
 
-    /// Describes the KV changes of a member since the last call.
-    pub(crate) fn changes<P: Process>(&mut self, node: Index, cluster: &Cluster<P>) -> Option<String> {
-        let keys = cluster.node(node)?.kv();
+    /// Returns the KV changes of a member since the last call.
+    pub(crate) fn changes<P: Process>(&mut self, node: Index, cluster: &Cluster<P>) -> Vec<KeyChange> {
+        let Some(keys) = cluster.node(node).map(Node::kv) else { return Vec::new() };
         let since = self.0.insert(node, keys.cursor());
 
         // A restarted member has no valid cursor, so all its keys count as new.
@@ -44,16 +75,10 @@ impl Keys {
             || keys.list("").map(|entry| Change { key: entry.key.clone(), value: Some(entry) }).collect();
         let changes: Vec<Change<'_>> =
             since.and_then(|since| keys.changes("", since).ok()).unwrap_or_else(all);
-
-        let name = |change: &Change<'_>| match &change.value {
-            Some(entry) => format!("{}{}", change.key, describe_payload("", &entry.bytes)),
-            None => format!("{} deleted", change.key),
-        };
-        let mut names: Vec<String> = changes.iter().take(KEYS_MAX).map(name).collect();
-        if changes.len() > KEYS_MAX {
-            names.push(format!("{} more", changes.len() - KEYS_MAX));
-        }
-        (!names.is_empty()).then(|| format!("has {}", names.join(", ")))
+        changes
+            .iter()
+            .map(|change| KeyChange::new(&change.key, change.value.as_ref().map(|entry| &*entry.bytes)))
+            .collect()
     }
 
     pub(crate) fn forget(&mut self, node: Index) {

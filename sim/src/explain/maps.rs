@@ -1,10 +1,11 @@
-//! Tracks the version of each member map replica, and how the replica differs from the owner's map.
+//! Tracks the writes to each member map, and how a replica differs from the owner's map.
 
 use std::collections::BTreeMap;
 
 use bruit_core::{Node, NodeId, Version};
 
 use super::Input;
+use super::keys::KeyChange;
 use crate::base::Index;
 use crate::kernel::Cluster;
 use crate::process::Process;
@@ -12,13 +13,49 @@ use crate::process::Process;
 /// The maximum number of keys that one line lists.
 const KEYS_MAX: usize = 6;
 
-/// The version of each replica, by reader and owner.
+/// The prefix of the keys that bruit writes itself, such as the records of shard sets. Notices show their effects.
+const INTERNAL_PREFIX: &str = "bruit.";
+
+type Values = BTreeMap<String, Vec<u8>>;
+
 #[derive(Clone, Debug, Default)]
-pub(super) struct Maps(BTreeMap<(Index, Index), Version>);
+pub(super) struct Maps {
+    /// The version of each replica, by reader and owner.
+    versions: BTreeMap<(Index, Index), Version>,
+    /// The content of each member's own map.
+    written: BTreeMap<Index, Values>,
+}
+
+fn values(reader: &Node, owner: NodeId) -> Values {
+    reader.store().map(owner, "").map(|value| (value.key.to_string(), value.bytes.to_vec())).collect()
+}
 
 impl Maps {
+    /// Describes what a member has written to its own map since the last call.
+    pub(super) fn new_writes<P: Process>(&mut self, owner: Index, cluster: &Cluster<P>) -> Option<String> {
+        let node = cluster.node(owner)?;
+        let version = node.store().version(node.id())?;
+        if self.versions.insert((owner, owner), version) == Some(version) {
+            return None;
+        }
+
+        let mut current = values(node, node.id());
+        current.retain(|key, _| !key.starts_with(INTERNAL_PREFIX));
+        let before = self.written.remove(&owner).unwrap_or_default();
+
+        let written = current.iter().filter(|(key, value)| before.get(*key) != Some(value));
+        let deleted = before.keys().filter(|key| !current.contains_key(*key));
+        let changes: Vec<KeyChange> = written
+            .map(|(key, value)| KeyChange::new(key, Some(value)))
+            .chain(deleted.map(|key| KeyChange::new(key, None)))
+            .collect();
+
+        self.written.insert(owner, current);
+        (!changes.is_empty()).then(|| format!("has {} in its map", KeyChange::list(&changes)))
+    }
+
     /// Inspects a member's replicas after an input. Returns the owner and a description of each changed
-    /// replica.
+    /// replica that is wrong.
     pub(super) fn poll<P: Process>(
         &mut self,
         reader: Index,
@@ -30,22 +67,21 @@ impl Maps {
         for owner in cluster.indices().filter(|owner| *owner != reader) {
             let id = cluster.id(owner);
             let Some(version) = node.store().version(id) else { continue };
-            let before = self.0.insert((reader, owner), version);
+            let before = self.versions.insert((reader, owner), version);
             if before == Some(version) || version.number == 0 {
                 continue;
             }
 
-            // A member's record of a shard set changes with every move, which the notices already show.
             let mismatch = cluster
                 .node(owner)
                 .map_or_else(String::new, |owner_node| difference(node, owner_node, id, owner));
-            if mismatch.is_empty() && has_only_shard_records(node, id) {
+            if mismatch.is_empty() {
                 continue;
             }
 
             let from = match input {
                 Input::Datagram { from, sent, .. } => format!("the datagram that {from} sent at {sent}"),
-                Input::Local => "its disk".to_owned(),
+                Input::Local | Input::MapWrite => "its disk".to_owned(),
             };
             let earlier = before.filter(|before| before.number > 0 && before.epoch == version.epoch);
             let earlier =
@@ -59,12 +95,6 @@ impl Maps {
     }
 }
 
-fn has_only_shard_records(reader: &Node, owner: NodeId) -> bool {
-    let is_participant = |set: &&str| reader.shard_participants(set).iter().any(|member| member.id == owner);
-    let records = reader.shard_set_names().into_iter().filter(is_participant).count();
-    records > 0 && reader.store().map(owner, "").count() <= records
-}
-
 /// Describes the keys that are missing or extra in a replica of a member map, although the replica's version
 /// is up to date.
 fn difference(reader: &Node, owner_node: &Node, id: NodeId, owner: Index) -> String {
@@ -72,12 +102,9 @@ fn difference(reader: &Node, owner_node: &Node, id: NodeId, owner: Index) -> Str
         return String::new();
     }
 
-    let values = |node: &Node| -> BTreeMap<String, Vec<u8>> {
-        node.store().map(id, "").map(|value| (value.key.to_string(), value.bytes.to_vec())).collect()
-    };
-    let replica = values(reader);
-    let map = values(owner_node);
-    let keys_only_in = |one: &BTreeMap<String, Vec<u8>>, other: &BTreeMap<String, Vec<u8>>| {
+    let replica = values(reader, id);
+    let map = values(owner_node, id);
+    let keys_only_in = |one: &Values, other: &Values| {
         let keys =
             one.iter().filter(|(key, value)| other.get(*key) != Some(value)).map(|(key, _)| key.clone());
         keys.take(KEYS_MAX).collect::<Vec<_>>().join(", ")

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bruit_core::{Incarnation, Member, MemberChange, MemberState, NodeId, wire};
+use bruit_core::{Incarnation, Member, MemberChange, MemberState, NodeId, Time, wire};
 
 use super::Input;
 use super::silence::SilenceCauses;
@@ -10,11 +10,56 @@ use crate::base::Index;
 use crate::kernel::Cluster;
 use crate::process::Process;
 
-/// The latest state and incarnation of each member in each observer's view.
+/// Why a view shows a running member as Down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Hiding {
+    BadLink,
+    Probation,
+}
+
+impl Hiding {
+    const fn reason(self) -> &'static str {
+        match self {
+            Self::BadLink => "it reports a bad link",
+            Self::Probation => "it has returned too often, and is on probation",
+        }
+    }
+}
+
+/// What each observer shows of each member.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Views(BTreeMap<(Index, Index), (MemberState, Incarnation)>);
+pub(super) struct Views {
+    /// The latest state and incarnation.
+    states: BTreeMap<(Index, Index), (MemberState, Incarnation)>,
+    /// The members that are live but hidden, and since when.
+    hidden: BTreeMap<(Index, Index), (Hiding, Time)>,
+}
 
 impl Views {
+    /// Describes the members that an observer has begun to hide. A member that stays hidden at its return
+    /// causes no notice, so this inspects the view.
+    pub(super) fn newly_hidden<P: Process>(
+        &mut self,
+        observer: Index,
+        cluster: &Cluster<P>,
+    ) -> Vec<(Index, String)> {
+        let Some(node) = cluster.node(observer) else { return Vec::new() };
+        self.hidden.retain(|(viewer, subject), _| {
+            *viewer != observer || node.probation(cluster.id(*subject)).is_some()
+        });
+
+        let mut sentences = Vec::new();
+        for member in node.damped_members() {
+            let Some(subject) = cluster.find(member.id) else { continue };
+            let hiding = if node.has_bad_link(member.id) { Hiding::BadLink } else { Hiding::Probation };
+            if self.hidden.get(&(observer, subject)).is_none_or(|(known, _)| *known != hiding) {
+                self.hidden.insert((observer, subject), (hiding, cluster.now()));
+                sentences.push((subject, format!("hides {subject}: {}", hiding.reason())));
+            }
+        }
+        sentences
+    }
+
     /// Records a view change, and describes it with its cause. Returns `None` for routine changes such as a
     /// join.
     pub(super) fn change<P: Process>(
@@ -25,7 +70,7 @@ impl Views {
         silence: &SilenceCauses,
         cluster: &Cluster<P>,
     ) -> Option<String> {
-        let before = self.0.insert((observer, subject), (member.state, member.incarnation));
+        let before = self.states.insert((observer, subject), (member.state, member.incarnation));
 
         let peer_report = peer_report(member.id, input);
         let local_cause = || {
@@ -45,8 +90,9 @@ impl Views {
             MemberChange::Suspected => {
                 format!("suspects {subject}: {}", peer_report.unwrap_or_else(local_cause))
             }
-            MemberChange::Down if cluster.node(observer)?.has_bad_link(member.id) => {
-                format!("hides {subject}, which reports a bad link")
+            MemberChange::Down if cluster.node(observer)?.has_bad_link(member.id) => return None,
+            MemberChange::Up if self.hidden.contains_key(&(observer, subject)) => {
+                format!("shows {subject} again")
             }
             MemberChange::Down => {
                 let node = cluster.node(observer)?;
@@ -79,7 +125,7 @@ impl Views {
     /// Describes the final views that involve these members. Omits a view in which all members are alive.
     pub(super) fn describe(&self, concerned: &BTreeSet<Index>) -> Vec<(Index, String)> {
         let mut views: BTreeMap<Index, Vec<(Index, MemberState)>> = BTreeMap::new();
-        for ((observer, subject), (state, _)) in &self.0 {
+        for ((observer, subject), (state, _)) in &self.states {
             let is_concerned = concerned.contains(observer) || concerned.contains(subject);
             if is_concerned || concerned.is_empty() {
                 views.entry(*observer).or_default().push((*subject, *state));
@@ -87,12 +133,22 @@ impl Views {
         }
         views.retain(|_, view| view.iter().any(|(_, state)| *state != MemberState::Alive));
 
-        let describe = |(subject, state): &(Index, MemberState)| {
-            let state = if *state == MemberState::Alive { "alive".to_owned() } else { format!("{state:?}") };
-            format!("{subject} {state}")
+        let line = |(observer, view): (Index, Vec<(Index, MemberState)>)| {
+            let members: Vec<String> = view
+                .iter()
+                .map(|(subject, state)| self.describe_member(observer, *subject, *state))
+                .collect();
+            (observer, format!("final view: {}", members.join(", ")))
         };
-        let text = |view: Vec<_>| view.iter().map(describe).collect::<Vec<_>>().join(", ");
-        views.into_iter().map(|(observer, view)| (observer, format!("final view: {}", text(view)))).collect()
+        views.into_iter().map(line).collect()
+    }
+
+    fn describe_member(&self, observer: Index, subject: Index, state: MemberState) -> String {
+        match self.hidden.get(&(observer, subject)) {
+            Some((hiding, since)) => format!("{subject} hidden since {since} ({})", hiding.reason()),
+            None if state == MemberState::Alive => format!("{subject} alive"),
+            None => format!("{subject} {state:?}"),
+        }
     }
 }
 

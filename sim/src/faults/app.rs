@@ -1,4 +1,4 @@
-//! Generates the faults and client requests of an application test. No initial member stays down at the end.
+//! Generates the faults and client requests of an application test.
 
 use core::ops::RangeInclusive;
 use core::time::Duration;

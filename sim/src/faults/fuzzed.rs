@@ -11,6 +11,8 @@
 //! | 9 to 11 | a long wait | the time in 32nds of a lease |
 //! | 12 to 14 | an isolation, a pause or a crash, if the test has that kind | its length in 32nds of a lease |
 //! | 15 | any of the test's faults, which a third byte selects | its length and its seed |
+//!
+//! If the test may lose a member, the first crash of at least six leases is permanent.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -18,7 +20,7 @@ use std::collections::BTreeMap;
 use super::app::{self, FAULTS_NEEDING_THREE_NODES};
 use super::basic::{PlanBuilder, WARM_UP};
 use super::failovers::outage;
-use super::{Act, Kind, Plan};
+use super::{Act, Kind, Plan, lost_member};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::Op;
 use crate::network::NetworkConfig;
@@ -26,6 +28,8 @@ use crate::network::NetworkConfig;
 const STEPS_MAX: u64 = 48;
 /// The total of all long waits. It allows a failover and a return, and keeps an input cheap.
 const WAIT_LEASES_MAX: u32 = 14;
+/// The shortest length of a crash, in 32nds of a lease, that makes it permanent.
+const PERMANENT_CRASH_MIN: u8 = 191;
 const BURST_REQUESTS: u64 = 6;
 /// The time between two operations. The order of simultaneous ones would be random.
 const GAP: Duration = Duration::from_micros(100);
@@ -40,18 +44,28 @@ pub(crate) type Scripts = BTreeMap<u64, Vec<u8>>;
 struct Decoder<'a> {
     rest: &'a [u8],
     faults: Vec<Kind>,
+    /// The members that the input may still lose permanently.
+    dispensable: Vec<Index>,
     lease: Duration,
     now: Duration,
     plan: Plan,
     scripts: Scripts,
 }
 
-/// Decodes any bytes. The plan has only the kinds of fault in `faults`.
-pub(crate) fn decode(data: &[u8], nodes: u32, faults: &[Kind], lease: Duration) -> (Plan, Scripts) {
+/// Decodes any bytes. The plan has only the kinds of fault in `faults`, and loses at most one of the
+/// `dispensable` members.
+pub(crate) fn decode(
+    data: &[u8],
+    nodes: u32,
+    faults: &[Kind],
+    dispensable: Vec<Index>,
+    lease: Duration,
+) -> (Plan, Scripts) {
     let is_possible = |kind: &Kind| nodes >= 3 || !FAULTS_NEEDING_THREE_NODES.contains(kind);
     let faults = faults.iter().copied().filter(is_possible).collect();
     let plan = Plan { safety: Duration::ZERO, ..app::generate(0, &(nodes..=nodes), &[], false) };
-    let mut decoder = Decoder { rest: data, faults, lease, now: GAP, plan, scripts: Scripts::new() };
+    let mut decoder =
+        Decoder { rest: data, faults, dispensable, lease, now: GAP, plan, scripts: Scripts::new() };
     for number in 1..=STEPS_MAX {
         let &[code, argument] = decoder.take(2) else { break };
         decoder.step(number, code, argument);
@@ -86,6 +100,10 @@ impl<'a> Decoder<'a> {
             8 => self.now += Duration::from_millis(argument.into()),
             9..=11 => {
                 self.now += self.length(argument).min((self.lease * WAIT_LEASES_MAX).saturating_sub(self.now))
+            }
+            14 if argument >= PERMANENT_CRASH_MIN && self.dispensable.contains(&node) => {
+                self.dispensable.clear();
+                self.plan.acts.push(lost_member::act(node, self.now));
             }
             operation @ 12..=14 => self.add_fault(OUTAGES[usize::from(operation - 12)], node, argument),
             _ => {

@@ -1,4 +1,4 @@
-//! The commands that members rejected during a run.
+//! The commands that members rejected during a run, and the faults that had no effect.
 
 use core::cell::RefCell;
 use core::mem::discriminant;
@@ -6,6 +6,8 @@ use std::rc::Rc;
 
 use bruit_core::{Command, Rejected, Time};
 
+use super::Scenario;
+use super::idle_faults::IdleFaults;
 use crate::base::Index;
 use crate::checks::timeline::{Detail, Line, line};
 use crate::kernel::{Check, Cluster, Happening, Violation};
@@ -27,6 +29,9 @@ struct Recording {
     /// The command whose result comes next.
     pending: Option<(Index, Command)>,
     groups: Vec<Group>,
+    idle_faults: IdleFaults,
+    /// The time of the latest event. A failed run does not reach its later steps.
+    now: Time,
 }
 
 /// Rejections with the same kind of command and reason. Only the first is stored, because sustained load can
@@ -41,10 +46,20 @@ struct Group {
 }
 
 impl Rejections {
+    /// Creates a recording that also lists the scenario's faults that have no effect.
+    #[must_use]
+    pub fn for_scenario(scenario: &Scenario) -> Self {
+        Self(Rc::new(RefCell::new(Recording {
+            idle_faults: IdleFaults::new(&scenario.steps),
+            ..Recording::default()
+        })))
+    }
+
     /// Returns one line for each kind of command and reason, with its first occurrence and its frequency.
     #[must_use]
     pub fn lines(&self) -> Vec<Line> {
-        self.0.borrow().groups.iter().map(Group::line).collect()
+        let recording = self.0.borrow();
+        recording.idle_faults.lines(recording.now).chain(recording.groups.iter().map(Group::line)).collect()
     }
 }
 
@@ -52,6 +67,9 @@ impl<P: Process> Check<Cluster<P>> for Rejections {
     #[expect(clippy::wildcard_enum_match_arm, reason = "only commands and their results matter")]
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
         let mut recording = self.0.borrow_mut();
+        recording.now = cluster.now();
+        recording.idle_faults.observe(happening, cluster.now());
+
         match *happening {
             Happening::Command { node, command } => recording.pending = Some((node, command.clone())),
             Happening::Answered { node, answer } => {
@@ -62,6 +80,11 @@ impl<P: Process> Check<Cluster<P>> for Rejections {
             }
             _ => {}
         }
+        Ok(())
+    }
+
+    fn conclude(&mut self, cluster: &Cluster<P>) -> Result<(), Violation> {
+        self.0.borrow_mut().now = cluster.now();
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! Records each application's final state in a failing run, and the KV changes that it ignored.
 
 use core::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bruit_core::Time;
@@ -8,7 +9,7 @@ use bruit_core::Time;
 use super::{App, Hosted};
 use crate::base::Index;
 use crate::checks::timeline::Line;
-use crate::explain::Keys;
+use crate::explain::{KeyChange, Keys};
 use crate::kernel::{Check, Cluster, Happening, Violation};
 
 /// The latest state of each application. Clones share the recording.
@@ -19,9 +20,9 @@ pub(crate) struct FinalStates(Rc<RefCell<(Keys, Vec<AppState>)>>);
 struct AppState {
     /// The application's `Debug` text, which is empty before the start.
     app: String,
-    /// The last time at which the application reacted to a KV change by changing its own state.
-    reacted_at: Option<Time>,
-    /// A description of the first KV change after `reacted_at`.
+    /// When the application last changed its own state in reaction to each KV key.
+    reacted_at: BTreeMap<String, Time>,
+    /// A change of one of those keys, after which the application's state has never changed.
     ignored_change: Option<String>,
 }
 
@@ -32,7 +33,7 @@ impl FinalStates {
         (0..).zip(final_states).map(|(node, state)| (Index(node).to_string(), state.app.clone())).collect()
     }
 
-    /// Returns a line for each application that reacted to one KV change but ignored a later change. This
+    /// Returns a line for each application that reacted to a KV key but ignored its later change. This
     /// pattern suggests a stale cache.
     pub(super) fn stale(&self, at: Time) -> Vec<Line> {
         let final_states = &self.0.borrow().1;
@@ -44,22 +45,28 @@ impl FinalStates {
 }
 
 impl AppState {
-    /// Records the application's state after an input, and the KV change that the input caused.
-    fn record(&mut self, app: String, change: Option<String>, now: Time) {
-        match (change, self.reacted_at) {
-            (Some(_), _) if app != self.app => {
-                self.reacted_at = Some(now);
-                self.ignored_change = None;
+    /// Records the application's state after an input, and the KV keys that the input changed.
+    fn record(&mut self, app: String, changes: Vec<KeyChange>, now: Time) {
+        if app != self.app {
+            // Of several keys that arrive together, any one may have caused the reaction.
+            if let [change] = &changes[..] {
+                self.reacted_at.insert(change.key.clone(), now);
             }
-            (Some(change), Some(reacted_at)) if self.ignored_change.is_none() => {
-                self.ignored_change = Some(format!(
-                    "{change} at {now}, but its application did not react; it last reacted to a KV \
-                     change at {reacted_at}"
-                ));
-            }
-            _ => {}
+            self.ignored_change = None;
+            self.app = app;
+            return;
         }
-        self.app = app;
+
+        let describe = |change: KeyChange| {
+            let reacted_at = self.reacted_at.get(&change.key)?;
+            Some(format!(
+                "has {} at {now}, but its application did not react; it last reacted to that key at {reacted_at}",
+                change.text
+            ))
+        };
+        if self.ignored_change.is_none() {
+            self.ignored_change = changes.into_iter().find_map(describe);
+        }
     }
 }
 

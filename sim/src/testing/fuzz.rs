@@ -13,10 +13,10 @@ use super::final_states::FinalStates;
 use super::nodes::NodeSettings;
 use super::run::{Observers, Runner, Target};
 use super::{App, Context, Failure, Hosted, Test};
-use crate::base::{hash_bytes, panics};
+use crate::base::{Index, hash_bytes, panics};
 use crate::explain::Story;
 use crate::faults::fuzzed::{self, Scripts};
-use crate::faults::{Plan, app, trial};
+use crate::faults::{Plan, app, lost_member, trial};
 use crate::kernel::{Cluster, Sim, Violation};
 use crate::process::{Epochs, Process};
 use crate::report::Report;
@@ -81,9 +81,22 @@ struct FuzzedTest<'a, A> {
     scripts: Arc<Scripts>,
 }
 
+/// Returns the members that an input may lose. A rehearsal for each input would be too slow, so an application
+/// that names its own voters loses none.
+fn dispensable_members<A: App>(test: &Test<A>, members: u32) -> Vec<Index> {
+    if !test.options.loses_member || test.voters == 0 && test.may_use_leases() {
+        return Vec::new();
+    }
+
+    let voters: Vec<Index> = (0..test.voters.min(members)).map(Index).collect();
+    lost_member::dispensable(members, &voters, voters.len())
+}
+
 pub(super) fn run<A: App>(test: &Test<A>, data: &[u8]) -> Result<(), Box<Failure>> {
     let nodes = test.voters.max(3).clamp(*test.options.nodes.start(), *test.options.nodes.end());
-    let (mut plan, scripts) = fuzzed::decode(data, nodes, &test.options.faults, test.config.election.lease);
+    let dispensable = dispensable_members(test, nodes);
+    let (mut plan, scripts) =
+        fuzzed::decode(data, nodes, &test.options.faults, dispensable, test.config.election.lease);
     test.apply_host_limits(&mut plan);
 
     let target =

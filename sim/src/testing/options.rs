@@ -32,6 +32,8 @@ pub(crate) struct Options<P> {
     pub(crate) faults: Vec<Kind>,
     /// Whether churn precedes the faults.
     pub(crate) is_aged: bool,
+    /// Whether some runs keep an initial member down.
+    pub(crate) loses_member: bool,
     /// The time before the first fault. If `None`, it is derived from the configuration of the nodes.
     pub(crate) warm_up: Option<Duration>,
     pub(crate) within: Duration,
@@ -63,6 +65,7 @@ impl<P: Process + 'static> Options<P> {
             seeds: 0..100,
             faults,
             is_aged: false,
+            loses_member: false,
             warm_up,
             within: Duration::from_secs(60),
             shrink_limit: None,

@@ -13,6 +13,7 @@ use bruit_core::shards::ShardChange;
 use bruit_core::{Notice, Time};
 
 use crate::base::Index;
+use crate::faults::{Plan, lost_member};
 use crate::kernel::{Check, Cluster, Happening, Violation};
 use crate::process::Process;
 
@@ -44,6 +45,8 @@ pub enum Situation {
     FailedRegisterRequest,
     /// The outcome of a request to a shard or to the registers is unknown.
     UnknownOutcome,
+    /// An initial member has crashed, and never returned.
+    LostMember,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -98,8 +101,8 @@ impl Summary {
         self.situations.get(&situation).copied().unwrap_or(0)
     }
 
-    /// Returns a message for each feature that the application uses, but that no fault has touched, and for
-    /// each call that would not work in a host.
+    /// Returns a message for each feature that the application uses, but that no fault has touched, for each
+    /// call that would not work in a host, and for a seed whose runs differ.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let warning = |feature: &Feature| {
@@ -110,6 +113,10 @@ impl Summary {
             })
         };
         self.features.iter().filter_map(warning).chain(self.warnings.iter().cloned()).collect()
+    }
+
+    pub(super) fn add_warning(&mut self, text: String) {
+        self.warnings.insert(text);
     }
 
     pub(super) fn add(&mut self, run: &Situations) {
@@ -130,6 +137,8 @@ impl fmt::Display for Summary {
             (Situation::Pause, "a pause"),
             (Situation::Partition, "a partition"),
         ];
+        let has_lost_member = self.runs_with(Situation::LostMember) > 0;
+        shown.extend(has_lost_member.then_some((Situation::LostMember, "a lost member")));
         shown.extend(self.features.iter().flat_map(|feature| feature.describe().1));
         if self.features.contains(&Feature::Requests) || self.features.contains(&Feature::Registers) {
             shown.push((Situation::UnknownOutcome, "an unknown outcome"));
@@ -142,6 +151,9 @@ impl fmt::Display for Summary {
                 .map(|(situation, text)| format!("{} with {text}", self.runs_with(*situation)))
                 .collect();
             write!(f, "\n  {}", counts.join(", "))?;
+        }
+        if !has_lost_member {
+            write!(f, "\n  no member stayed away; `lose_a_member` tests the failover")?;
         }
         Ok(())
     }
@@ -169,8 +181,11 @@ struct Recording {
 }
 
 impl Situations {
-    pub(super) fn set_warnings(&self, warnings: BTreeSet<String>) {
-        self.0.borrow_mut().warnings = warnings;
+    /// Adds what only the plan and the end of the run show.
+    pub(super) fn finish(&self, plan: &Plan, warnings: BTreeSet<String>) {
+        let mut run = self.0.borrow_mut();
+        run.situations.extend(lost_member::of(plan).map(|_| Situation::LostMember));
+        run.warnings = warnings;
     }
 
     /// Returns the member that has most recently acquired a lock.
@@ -212,6 +227,8 @@ impl Recording {
                 self.on_acquired(Resource::Lock(name.to_string()), node);
             }
             Notice::Lock { state: LockState::Lost { .. }, .. } => self.add(Situation::LostLock),
+            // An application whose lock is never granted has not been tested either.
+            Notice::Lock { .. } => _ = self.features.insert(Feature::Locks),
             Notice::Shards { .. } => _ = self.features.insert(Feature::Shards),
             Notice::Shard { set, shard, change: ShardChange::Gained { .. } } => {
                 self.on_acquired(Resource::Shard(set.to_string(), *shard), node);

@@ -3,6 +3,8 @@
 use std::error::Error;
 use std::future::pending;
 use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bruit::tokio::{Builder, ShardSet};
@@ -107,5 +109,43 @@ fn a_passing_test_reports_failed_hand_overs_threads_and_its_budget() {
     let text = stderr_of("service_with_mistakes");
     for expected in ["failed hand-over", "`spawn_blocking`", "allowed 1 of 1000 seeds"] {
         assert!(text.contains(expected), "{expected}: {text}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_service_whose_property_flaps_fails() {
+    async fn count_half_seconds(_: Host, count: Arc<AtomicU64>) {
+        loop {
+            sleep(Duration::from_millis(500)).await;
+            count.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    let test = check(Arc::default, count_half_seconds).warm_up(Duration::ZERO);
+    let test = test.nodes(1..=1).faults([]).seeds(0..1).shrink_for(Duration::ZERO);
+    let test = test.finally("even", |run| run.state().load(Ordering::Relaxed) % 2 == 0);
+    assert!(
+        test.try_run().expect_err("the count is odd half of the time").violation.text.starts_with("flapped")
+    );
+}
+
+#[test]
+#[ignore = "deep"]
+fn an_idle_service_passes_with_and_without_voters() {
+    async fn idle(host: Host, (): ()) -> Outcome {
+        let bruit = Builder::from_env()?.connect().await?;
+        host.shutdown().await;
+        bruit.leave(Duration::from_secs(5)).await?;
+        Ok(())
+    }
+
+    for voters in ["", "n1,n2,n3"] {
+        let test =
+            check(|| (), idle).env("BRUIT_VOTERS", voters).timer_resolution(Duration::from_millis(100));
+        let test = test.lose_a_member().finally("all are live", |run| {
+            run.nodes().all(|(_, node)| node.live_members().count() == run.running().count())
+        });
+        test.run();
     }
 }

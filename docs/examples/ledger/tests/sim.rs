@@ -76,6 +76,7 @@ async fn member(host: Host, fake: Fake) -> Result<(), Box<dyn Error>> {
 #[test]
 fn nothing_is_committed_twice_and_everything_advances() {
     let mut test = bruit_sim::tokio::check(Fake::default, member)
+        .lose_a_member()
         .always("no range is committed twice", |run| run.state().seen().repeated_ranges.is_empty())
         .always("no report number repeats", |run| run.state().seen().repeated_reports.is_empty())
         .progress("reports", |run| run.state().seen().reports.len() as u64)

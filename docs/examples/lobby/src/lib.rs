@@ -86,7 +86,9 @@ fn announce(cx: &mut Context<'_>) {
 }
 
 fn remove_absent_members(cx: &mut Context<'_>) {
-    let live: Vec<_> = cx.node().live_members().map(|member| format!("online/{}", member.id)).collect();
+    // A member with a bad link is hidden from `live_members`, but runs, and would list itself again.
+    let running = cx.node().live_members().chain(cx.node().damped_members());
+    let live: Vec<_> = running.map(|member| format!("online/{}", member.id)).collect();
     let listed: Vec<_> = cx.node().kv().list("online/").map(|entry| entry.key.into_owned()).collect();
     for key in listed.into_iter().filter(|key| !live.contains(key)) {
         _ = cx.kv([Write::delete(key)]);

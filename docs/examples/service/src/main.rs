@@ -55,6 +55,7 @@ fn order_numbers_are_unique() {
         run(Arc::new(count), host.shutdown())
     };
     bruit_sim::tokio::check(Received::default, member)
+        .lose_a_member()
         .always("no number is used twice", |run| run.state().lock().unwrap().values().all(|n| *n == 1))
         .progress("orders are sent", |run| run.state().lock().unwrap().len() as u64)
         .budget(Duration::from_secs(30))

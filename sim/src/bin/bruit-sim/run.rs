@@ -60,7 +60,10 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     };
     let (subject, seed) = Subject::read(arguments)?;
 
-    let lines = Lines::default();
+    let mut lines = Lines::default();
+    if let Subject::Scenario(scenario) = &subject {
+        lines.rejections = Rejections::for_scenario(scenario);
+    }
     let svg_file = arguments.svg.as_deref().map(OutputFile::open).transpose()?;
     let views = Views::default();
     let page =

@@ -71,7 +71,7 @@ pub(super) fn run(arguments: &Arguments, out: &mut impl Write) -> Result<Exit, F
     let rejected = RejectedSeeds::default();
     let run_one = |seed| match (&scenario, &stored_plan) {
         (Some(scenario), _) => {
-            let rejections = Rejections::default();
+            let rejections = Rejections::for_scenario(scenario);
             let outcome = scenario::run(scenario, seed, vec![Box::new(rejections.clone())]);
             rejected.add(seed, rejections.lines());
             SeedResult::of(seed, None, &outcome, None)

@@ -9,12 +9,9 @@
 use bruit_core::{MemberChange, Time};
 
 use super::suspicions::Suspicions;
-use crate::base::Index;
+use crate::base::{FLAG_PERIODS, Index};
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
-
-/// For how many probe intervals the flag of a bad link outlasts the last incident (rule B29).
-pub(super) const FLAG_PERIODS: u32 = 140;
 
 /// Checks that no healthy member is marked down (CM2). The check compares each Down notice with the faults of
 /// the observer, the subject, and the link between them.

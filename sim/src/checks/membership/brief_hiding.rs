@@ -9,8 +9,7 @@ use std::collections::BTreeMap;
 
 use bruit_core::{MemberChange, NodeId, Notice, Time};
 
-use super::accuracy::FLAG_PERIODS;
-use crate::base::Index;
+use crate::base::{FLAG_PERIODS, Index};
 use crate::checks::context::{CheckContext, change};
 use crate::kernel::{Check, Happening, Violation};
 
