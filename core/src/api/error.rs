@@ -297,6 +297,9 @@ pub enum Rejected {
     NotJoined,
     /// Too many bytes are waiting to be sent. Retry when [`Node::pending`](crate::Node::pending) has
     /// decreased.
+    ///
+    /// A KV delete is also refused while `store.quota_bytes` of earlier deletes may not have reached a member
+    /// that responds. The fields then give their size and that quota. Retry after a pause.
     #[doc(alias = "backpressure")]
     Busy {
         /// The bytes of this node's pending broadcasts, including this one. If the cache limit was reached,
@@ -591,7 +594,7 @@ impl Rejected {
             Self::Busy { pending, max } => {
                 write!(
                     f,
-                    "broadcast queue full: {pending} bytes would be pending, but the limit is {max}; retry later"
+                    "send queue full: {pending} bytes of broadcasts or KV deletes would be pending, but the limit is {max}; retry later"
                 )
             }
             Self::Conflict { key, version: Some(version) } => {

@@ -54,6 +54,8 @@ pub enum Readiness {
     VotesIgnored,
     /// The member reports a [bad link](crate::Node::bad_link), so the others show it as Down.
     BadLink,
+    /// The member is still fetching the [member maps](crate::store), for at most ten probe intervals.
+    LacksMaps,
 }
 
 impl Readiness {
@@ -82,6 +84,7 @@ impl fmt::Display for Readiness {
             ),
             Self::BadLink => f.write_str("the other members hide this member, because its link is bad"),
             Self::LacksKeys => f.write_str("initial KV sync in progress"),
+            Self::LacksMaps => f.write_str("initial sync of the member maps in progress"),
             Self::Unstored(slot) => {
                 write!(f, "{} cannot be written to the state directory: see the log", slot.file_name())
             }

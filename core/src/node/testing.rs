@@ -76,7 +76,8 @@ impl Node {
     }
 
     /// Shrinks limits that no setting controls, so that a simulation reaches them: the locks of a member and
-    /// of a leader, the tokens of a lease, the queries of a member, the smallest slot of the KV store, and
+    /// of a leader, the tokens of a lease, the queries of a member, the smallest slot and the tombstones
+    /// of the KV store, and
     /// the registers' fences (to four), sessions, queue and log. The node must not have started.
     #[doc(hidden)]
     #[must_use]

@@ -150,6 +150,8 @@ pub(crate) enum Signal {
     Stopped,
     /// The first datagram from another process of the cluster has arrived since the node started.
     FirstContact,
+    /// A seed has answered its first Join, after this node has joined through another member.
+    LateSeed(NodeId),
     /// A member that was Down is live again, so its tables may differ from the local ones.
     MemberBack,
     /// This node has its first copy of the registers, which its member record must advertise.

@@ -31,7 +31,7 @@ mod tree;
 pub(crate) use comparison::Comparison;
 pub(crate) use exchange::Exchange;
 pub(crate) use sync::Sync;
-pub(crate) use tree::{Fingerprints, Part, Tree, id_at, position};
+pub(crate) use tree::{Fingerprints, Part, Tree, Union, id_at, position};
 
 use core::net::SocketAddr;
 

@@ -572,5 +572,9 @@ impl DownReasonView {
     }
 }
 
+/// How long a KV delete waits for earlier deletes to reach the other members, which is the longest that the node
+/// can refuse it (rule D10).
+pub(crate) const BUSY_DELETE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
 /// How long a KV request waits for the initial KV sync.
 pub(crate) const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(20);

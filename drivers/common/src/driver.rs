@@ -102,6 +102,8 @@ pub(crate) struct Lifecycle {
     /// calling `end` after the last disk write.
     pub(crate) defers_end: bool,
     departed: Option<bool>,
+    /// Whether the last leave has not handed over the member map.
+    has_lost_map_writes: bool,
     /// Whether a panic has interrupted the handling of an event, which may leave the node inconsistent.
     has_panicked: bool,
     /// Selects the events at which a test injects a panic.
@@ -325,6 +327,7 @@ impl Driver {
         let leave = self.prepare_leave(&event, now);
         if leave.is_some() && phase == Phase::Running {
             self.lifecycle.departed = None;
+            self.lifecycle.has_lost_map_writes = false;
         }
 
         assert!(
@@ -422,11 +425,14 @@ impl Driver {
         if !is_planned {
             self.monitoring.counters.count(&notice);
         }
-        self.waiters.on_notice(&notice);
+        self.waiters.on_notice(&notice, &self.node);
         self.subscribers.query_readers.on_notice(&notice);
 
         match &notice {
-            Notice::Departed { acknowledged, .. } => self.lifecycle.departed = Some(*acknowledged),
+            Notice::MapNotHandedOver => self.lifecycle.has_lost_map_writes = true,
+            Notice::Departed { acknowledged, .. } => {
+                self.lifecycle.departed = Some(*acknowledged && !self.lifecycle.has_lost_map_writes);
+            }
             Notice::Member { .. } => self.subscribers.view_version += 1,
             Notice::StoreChanged => self.subscribers.store_version += 1,
             Notice::Lock { name, state: LockState::Lost { .. } } => self.on_lock_lost(name),
@@ -542,7 +548,8 @@ impl Driver {
         must_wake
     }
 
-    /// Returns whether enough members acknowledged the last leave, or `None` if no leave has completed.
+    /// Returns whether enough members acknowledged the last leave, and one the last writes to the member map.
+    /// Returns `None` if no leave has completed.
     #[must_use]
     pub const fn departed(&self) -> Option<bool> {
         self.lifecycle.departed

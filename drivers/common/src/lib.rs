@@ -112,4 +112,4 @@ pub use serde::{Serialize, de::DeserializeOwned};
 pub use error::json::{from_json, to_json};
 
 #[doc(hidden)]
-pub use base::waiters::Topic;
+pub use base::waiters::{KeySpace, Topic};

@@ -58,7 +58,7 @@ pub use crate::socket::trace::{Direction, Traced};
 #[doc(hidden)]
 pub use crate::base::oneshot::Call;
 #[doc(hidden)]
-pub use crate::base::waiters::{Topic, Waiter};
+pub use crate::base::waiters::{KeySpace, Topic, Waiter};
 #[doc(hidden)]
 pub use crate::driver::{Heartbeat, IfBlocked};
 #[doc(hidden)]

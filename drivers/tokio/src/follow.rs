@@ -9,7 +9,7 @@ use bruit_driver::udp::{Shared, Waiter};
 use bruit_driver::{Follower, Follows, KvFollower};
 use futures_core::Stream;
 
-use crate::wake::{TaskWakeUp, poll};
+use crate::wake::{TaskWakeUp, with_budget};
 
 /// A watch on a key prefix in the member maps: yields the current values, then each change.
 ///
@@ -28,7 +28,7 @@ pub type KvWatch = Follow<KvFollower>;
 
 impl<F: Follows> Follow<F> {
     pub(crate) fn new(shared: Arc<Shared<TaskWakeUp>>, prefix: String) -> Self {
-        let waiter = shared.waiter(F::TOPIC);
+        let waiter = shared.waiter(F::topic_of(&prefix));
         Self { shared, waiter, follower: F::from_prefix(prefix) }
     }
 
@@ -38,7 +38,20 @@ impl<F: Follows> Follow<F> {
     }
 
     fn poll_update(&mut self, cx: &mut Context<'_>) -> Poll<Option<F::Update>> {
-        poll(&self.shared, &self.waiter, cx, |driver| self.follower.next_of(driver.node()))
+        with_budget(cx, |cx| {
+            let driver = self.shared.lock();
+            if let Some(cursor) = self.waiter.take_skipped() {
+                self.follower.skip_to(cursor);
+            }
+
+            let update = self.follower.next_of(driver.node());
+            if update.is_some() || driver.has_ended() {
+                return Poll::Ready(update);
+            }
+
+            self.waiter.watch(cx.waker(), driver.node());
+            Poll::Pending
+        })
     }
 }
 

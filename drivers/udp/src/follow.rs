@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bruit_driver::udp::Shared;
+use bruit_driver::udp::{Shared, Waiter};
 use bruit_driver::{Follower, Follows, KvFollower};
 
-use crate::wake::{ThreadWakeUp, wait};
+use crate::wake::{CondvarWaker, ThreadWakeUp};
 
 /// A watch on a key prefix in the member maps: yields the current values, then each change.
 ///
@@ -14,6 +14,7 @@ use crate::wake::{ThreadWakeUp, wait};
 #[derive(Debug)]
 pub struct Follow<F = Follower> {
     shared: Arc<Shared<ThreadWakeUp>>,
+    waiter: Waiter,
     follower: F,
 }
 
@@ -22,25 +23,29 @@ pub type KvWatch = Follow<KvFollower>;
 
 impl<F: Follows> Follow<F> {
     pub(crate) fn new(shared: Arc<Shared<ThreadWakeUp>>, prefix: String) -> Self {
-        Self { shared, follower: F::from_prefix(prefix) }
+        let waiter = shared.waiter(F::topic_of(&prefix));
+        Self { shared, waiter, follower: F::from_prefix(prefix) }
     }
 
     /// Waits up to `within` for the next update. Returns `None` on timeout, or if the node has stopped.
     pub fn next_within(&mut self, within: Duration) -> Option<F::Update> {
         let started = Instant::now();
+        let waker = Arc::new(CondvarWaker::default());
+        let mut driver = self.shared.lock();
+
         loop {
-            let driver = self.shared.lock();
-            if let Some(update) = self.follower.next_of(driver.node()) {
-                return Some(update);
-            }
-            if driver.has_ended() {
-                return None;
+            if let Some(cursor) = self.waiter.take_skipped() {
+                self.follower.skip_to(cursor);
             }
 
-            let seen = F::cursor_of(driver.node());
-            drop(driver);
-            let remaining = within.checked_sub(started.elapsed())?;
-            drop(wait(&self.shared, F::TOPIC, remaining, |driver| F::cursor_of(driver.node()) != seen));
+            let update = self.follower.next_of(driver.node());
+            if update.is_some() || driver.has_ended() {
+                return update;
+            }
+
+            // The watcher stays registered after a timeout, so that it skips other keys until the next call.
+            self.waiter.watch(&Arc::clone(&waker).into(), driver.node());
+            driver = waker.wait(driver, within.checked_sub(started.elapsed())?);
         }
     }
 }

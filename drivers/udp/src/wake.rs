@@ -43,7 +43,18 @@ impl WakeUp for ThreadWakeUp {
 
 /// Wakes one blocked thread. The condition variable is paired with the driver's mutex.
 #[derive(Debug, Default)]
-struct CondvarWaker(Condvar);
+pub(crate) struct CondvarWaker(Condvar);
+
+impl CondvarWaker {
+    /// Unlocks the driver until this waker is woken, or the timeout elapses.
+    pub(crate) fn wait<'a>(
+        &self,
+        driver: MutexGuard<'a, Driver>,
+        timeout: Duration,
+    ) -> MutexGuard<'a, Driver> {
+        self.0.wait_timeout(driver, timeout).unwrap_or_else(PoisonError::into_inner).0
+    }
+}
 
 impl Wake for CondvarWaker {
     fn wake(self: Arc<Self>) {
@@ -66,7 +77,7 @@ pub(crate) fn wait(
     while !done(&driver) && !driver.has_ended() {
         let Some(remaining) = timeout.checked_sub(started.elapsed()) else { break };
         waiter.register(&Arc::clone(&waker).into());
-        driver = waker.0.wait_timeout(driver, remaining).unwrap_or_else(PoisonError::into_inner).0;
+        driver = waker.wait(driver, remaining);
     }
     driver
 }

@@ -15,6 +15,7 @@ pub(super) mod procedures;
 mod registers;
 mod requests;
 mod restarts;
+mod store;
 mod voter_removals;
 
 use core::time::Duration;
@@ -82,6 +83,8 @@ pub(super) fn plan(seed: u64, size: Size, focus: Focus) -> Plan {
     let mut builder = Builder { config: plan.config(), plan, size, random };
     if let Some(sequence) = sequence.filter(|_| builder.has_leases()) {
         sequence(&mut builder);
+    } else if !has_faults && !is_focused {
+        builder.store_phases();
     }
     if is_focused {
         builder.add_restarts();

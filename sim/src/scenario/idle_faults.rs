@@ -94,7 +94,7 @@ mod tests {
               { at = "3s", op = "heal", cut = 1 },
               { at = "4s", op = "heal", cut = 1 },
               { at = "5s", op = "pause", node = "n1" },
-              { at = "6s", op = "restart", node = "n2" },
+              { at = "6s", op = "restart", node = "n2", memory = "disk" },
               { at = "7s", op = "resume", node = "n1" },
               { at = "8s", op = "wall-clock", node = "n2", clock = { ahead = "1h" } },
             ]"#;

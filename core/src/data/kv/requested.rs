@@ -15,6 +15,9 @@ use crate::transport::reconcile::{self, PushResult};
 /// The minimum size of an encoded entry without its key and value.
 const HEADER_BYTES_MIN: usize = 4;
 
+/// A response looks at this many recently written keys at most, which bounds its cost during an import.
+const RECENT_KEYS_MAX: usize = 8 * 1_024;
+
 /// The entries to transfer. They do not fit in datagrams and are sent as store payloads.
 pub(super) struct RequestedKeys<'a, F> {
     table: &'a Table,
@@ -25,6 +28,7 @@ pub(super) struct RequestedKeys<'a, F> {
     entries: RefCell<Vec<RequestedEntry<'a>>>,
     /// A lower bound of the encoded size.
     bytes: Cell<usize>,
+    recent_keys: Cell<usize>,
     is_full: Cell<bool>,
 }
 
@@ -36,6 +40,7 @@ impl<'a, F: Fn(NodeId) -> bool> RequestedKeys<'a, F> {
             is_recent,
             entries: RefCell::default(),
             bytes: Cell::new(0),
+            recent_keys: Cell::new(0),
             is_full: Cell::new(false),
         }
     }
@@ -51,7 +56,10 @@ impl<'a, F: Fn(NodeId) -> bool> RequestedKeys<'a, F> {
 
         for (key, entry) in self.table.of_id(id).filter(|(_, entry)| self.audience.may_receive(entry)) {
             self.entries.borrow_mut().push((id, (key, entry)));
-            if !(self.is_recent)(id) {
+            if (self.is_recent)(id) {
+                self.recent_keys.set(self.recent_keys.get() + 1);
+                self.is_full.set(self.recent_keys.get() >= RECENT_KEYS_MAX);
+            } else {
                 // Collect one entry beyond the limit, so that the response is marked as truncated.
                 self.is_full.set(self.bytes.get() >= RESPONSE_BYTES_MAX);
                 let value = if let State::Value(value) = &entry.state { value.len() } else { 0 };

@@ -149,10 +149,12 @@ impl Kv {
     /// Sends new writes to all members at a sustainable [pace](WritePacer::allows). Called at the end of each
     /// event.
     pub(crate) fn flush(&mut self, flow: DeliveryProgress, peers: Peers<'_>, cx: &Ctx<'_>) {
-        // Drop the unsent keys whose tombstones were evicted. Otherwise the queue could grow beyond the
-        // table's quota.
-        if self.unsent.keys.len() > 2 * (self.table.len() + self.table.tombstone_count()) {
-            self.unsent.retain(|key| self.table.get(key.as_str()).is_some());
+        // Drop the unsent keys whose deletes are forgotten. Otherwise the queue could grow beyond the table's
+        // quota.
+        if self.unsent.keys.len() > 2 * (self.table.len() + self.table.tombstone_count() + self.evicted.len())
+        {
+            self.unsent
+                .retain(|key| self.table.get(key.as_str()).is_some() || self.evicted.find(key).is_some());
         }
 
         if self.unsent.keys.is_empty() || peers.may_publish().is_err() {
@@ -191,19 +193,29 @@ impl Kv {
         while let Some(key) = self.unsent.pop() {
             self.pack_key(&key, &mut writer, now);
 
-            let next = self.unsent.peek().and_then(|key| Some((key, self.table.get(key.as_str())?)));
-            if next.is_some_and(|(key, entry)| writer.len() + entry.bytes(key) > WRITE_PAYLOAD_BYTES) {
+            let next = self.unsent.peek().and_then(|key| self.table.find(key.as_str()));
+            if writer.len() + next.map_or(0, |(key, entry)| entry.bytes(key)) > WRITE_PAYLOAD_BYTES {
                 break;
             }
         }
         writer
     }
 
-    fn pack_key(&self, key: &Key, writer: &mut KvWriter, now: Time) {
+    fn pack_key(&mut self, key: &Key, writer: &mut KvWriter, now: Time) {
+        if let Some((key, tombstone)) = self.evicted.find(key) {
+            writer.push(&tombstone.item(key, now));
+            return self.evicted.on_lag(now);
+        }
+
         // A withheld entry from a peer may have replaced the write.
         if let Some(entry) = self.table.get(key.as_str()).filter(|entry| !self.is_withheld(entry)) {
             writer.push(&entry.item(key, now));
         }
+    }
+
+    /// Whether a delete may be unsent although no comparison would reveal it, because it was evicted.
+    pub(super) fn has_unsent_evictions(&self) -> bool {
+        self.evicted.len() > 0 && !self.unsent.keys.is_empty()
     }
 
     /// Packs the requested entries that anti-entropy includes.

@@ -15,7 +15,7 @@ use crate::transport::reconcile::position;
 
 /// A member accepts up to this multiple of the quota from peers, because the two sides of a partition can
 /// together exceed the quota.
-const QUOTA_FACTOR: usize = 4;
+pub(super) const QUOTA_FACTOR: usize = 4;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Table {

@@ -1,6 +1,8 @@
 //! Tests of the KV store on a few nodes without packet loss, and of its table's pure rules.
 
+mod bulk;
 mod busy;
+mod newcomers;
 
 use core::time::Duration;
 use std::string::{String, ToString as _};

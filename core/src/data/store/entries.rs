@@ -36,6 +36,11 @@ impl Entry {
         if self.expires_at > now { self.value.as_deref() } else { None }
     }
 
+    /// Whether a restart would restore this entry from the disk (rule D5).
+    pub(super) fn is_restorable(&self) -> bool {
+        self.value.is_some() && self.expires_at == Time::MAX
+    }
+
     /// Converts this entry to its form on the wire and on disk.
     pub(super) fn part<'a>(&'a self, key: &'a Key, now: Time) -> Part<'a> {
         let value = self.value.as_deref();

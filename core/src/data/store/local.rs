@@ -43,6 +43,8 @@ pub(super) struct LocalMap {
     serial: u64,
     /// The version that was last written to disk.
     pub(super) written: u64,
+    /// Whether a value without a TTL has changed since then. A restart restores no others (rule D5).
+    has_unsaved_value: bool,
     /// The highest timestamp on the disk. Entries up to it were restored.
     restored_stamp: u64,
 }
@@ -57,6 +59,7 @@ impl LocalMap {
             history: VecDeque::new(),
             serial: 0,
             written: 0,
+            has_unsaved_value: false,
             restored_stamp: 0,
         }
     }
@@ -105,7 +108,10 @@ impl Store {
             let value = write.value.as_deref().map(Into::into);
             let key = Key::from(key);
             changed.push(key.clone());
-            map.set(key, Entry { version: number, stamp: *stamp, value, expires_at });
+
+            let entry = Entry { version: number, stamp: *stamp, value, expires_at };
+            local.has_unsaved_value |= entry.is_restorable();
+            local.has_unsaved_value |= map.set(key, entry).is_some_and(|before| before.is_restorable());
         }
 
         if !changed.is_empty() {
@@ -135,7 +141,8 @@ impl Store {
             for key in chunk {
                 let entry =
                     Entry { version: map.version, stamp: self.stamp, value: None, expires_at: Time::MAX };
-                map.set(key.clone(), entry);
+                let before = map.set(key.clone(), entry);
+                self.local.has_unsaved_value |= before.is_some_and(|before| before.is_restorable());
             }
         }
         self.on_local_change(keys, cx);
@@ -145,7 +152,7 @@ impl Store {
     pub(super) fn arm_local_timers(&mut self, cx: &Ctx<'_>) {
         let Some(replica) = self.maps.get(&self.me) else { return };
         let settings = &cx.config.store;
-        if settings.persist_after > Duration::ZERO && self.local.written != replica.map.version {
+        if settings.persist_after > Duration::ZERO && self.local.has_unsaved_value {
             self.deadlines.arm_by(Timer::Persist, cx.now + settings.persist_after, cx.now);
         }
         if replica.map.has_tombstones() {
@@ -237,6 +244,7 @@ impl Store {
     pub(super) fn write_map(&mut self, cx: &mut Ctx<'_>) -> Option<u64> {
         let map = &self.maps.get(&self.me)?.map;
         self.local.written = map.version;
+        self.local.has_unsaved_value = false;
         self.local.serial += 1;
         cx.out.store(Slot::Map, self.local.serial, &map.encode_all(cx.now));
         Some(self.local.serial)

@@ -41,13 +41,28 @@ pub(super) struct Replica {
 struct StagedEntries {
     epoch: u64,
     floor: u64,
-    /// Whether the entries replace the visible map instead of extending it.
-    replaces_map: bool,
     /// The version received so far, and the version at which the entries become visible.
     to: u64,
     until: u64,
-    entries: BTreeMap<Key, Entry>,
+    entries: Update,
     bytes: usize,
+}
+
+/// What staged entries do to the visible map.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Update {
+    Extension(BTreeMap<Key, Entry>),
+    /// The entries are indexed as they arrive, so that no single event has to build a whole map.
+    Replacement(Box<Map>),
+}
+
+impl Update {
+    fn insert(&mut self, key: Key, entry: Entry) -> Option<Entry> {
+        match self {
+            Self::Extension(entries) => entries.insert(key, entry),
+            Self::Replacement(map) => map.set(key, entry),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -135,11 +150,12 @@ impl Replica {
             self.incoming.as_ref().is_none_or(|incoming| incoming.epoch != epoch) || !continues;
         if starts_update {
             // A segment that does not continue the visible map starts a replacement for it.
-            let replaces_map = !continues || epoch != self.map.epoch;
-            let to = if replaces_map { 0 } else { at };
-            let entries = BTreeMap::new();
-            let bytes = 0;
-            self.incoming = Some(StagedEntries { epoch, floor, replaces_map, to, until: 0, entries, bytes });
+            let (to, entries) = if !continues || epoch != self.map.epoch {
+                (0, Update::Replacement(Box::new(self.map.successor(epoch))))
+            } else {
+                (at, Update::Extension(BTreeMap::new()))
+            };
+            self.incoming = Some(StagedEntries { epoch, floor, to, until: 0, entries, bytes: 0 });
         }
 
         let incoming = self.incoming.as_mut().expect("an update is in progress");
@@ -163,55 +179,64 @@ impl Replica {
         if incoming.to < incoming.until { ApplyResult::Part } else { ApplyResult::Complete(self.commit(now)) }
     }
 
-    /// Makes the staged entries visible, and returns the changed keys.
+    /// Makes the staged entries visible, and returns the changed keys in the order of their writes.
     fn commit(&mut self, now: Time) -> Vec<Key> {
-        let Some(StagedEntries { epoch, floor, replaces_map, to, entries, .. }) = self.incoming.take() else {
-            return Vec::new();
-        };
+        let Some(StagedEntries { floor, to, entries, .. }) = self.incoming.take() else { return Vec::new() };
         self.stale_until = None;
 
-        // Changes are reported in write order.
-        let mut entries: Vec<(Key, Entry)> = entries.into_iter().collect();
-        entries.sort_unstable_by(|one, other| (one.1.version, &one.0).cmp(&(other.1.version, &other.0)));
-
-        let mut changed = Vec::new();
-        if replaces_map {
-            let next = self.map.successor(epoch);
-            let previous = core::mem::replace(&mut self.map, next);
-            for (key, mut entry) in entries {
-                let before = previous.get(key.as_str());
-                if let Some(before) =
-                    before.filter(|before| previous.epoch == epoch && before.version == entry.version)
-                {
-                    // Another copy of the same write may only shorten its TTL (rule D5).
-                    entry.expires_at = entry.expires_at.min(before.expires_at);
-                }
-
-                // For a restarted owner, report only what differs from its previous map (rule D4): values
-                // that were rewritten, that have expired, or that replace a value whose expiry was not
-                // reported yet. Values restored from disk keep their timestamps.
-                let is_same = |before: &Entry| match previous.epoch == epoch {
-                    true => before.version == entry.version,
-                    false => before.stamp == entry.stamp && before.live(now) == entry.live(now),
-                };
-                if !before.is_some_and(is_same) {
-                    changed.push(key.clone());
-                }
-                self.map.set(key, entry);
-            }
-
-            changed.extend(
-                previous.range("").filter(|(key, _)| self.map.get(key).is_none()).map(|(key, _)| key.into()),
-            );
-        } else {
-            for (key, entry) in entries {
-                changed.push(key.clone());
-                self.map.set(key, entry);
-            }
-        }
+        let changed = match entries {
+            Update::Extension(entries) => self.extend(entries),
+            Update::Replacement(map) => self.replace(*map, now),
+        };
 
         self.map.version = to;
         self.map.raise_floor(floor);
+        changed
+    }
+
+    fn extend(&mut self, entries: BTreeMap<Key, Entry>) -> Vec<Key> {
+        let mut entries: Vec<(Key, Entry)> = entries.into_iter().collect();
+        entries.sort_unstable_by(|one, other| (one.1.version, &one.0).cmp(&(other.1.version, &other.0)));
+
+        let changed = entries.iter().map(|(key, _)| key.clone()).collect();
+        for (key, entry) in entries {
+            self.map.set(key, entry);
+        }
+        changed
+    }
+
+    fn replace(&mut self, next: Map, now: Time) -> Vec<Key> {
+        let previous = core::mem::replace(&mut self.map, next);
+        let is_same_epoch = previous.epoch == self.map.epoch;
+        let mut changed = Vec::new();
+        let mut shortened = Vec::new();
+
+        for (key, entry) in self.map.by_version() {
+            match previous.get(key.as_str()) {
+                // Another copy of the same write may only shorten its TTL (rule D5).
+                Some(before) if is_same_epoch && before.version == entry.version => {
+                    if before.expires_at < entry.expires_at {
+                        shortened
+                            .push((key.clone(), Entry { expires_at: before.expires_at, ..entry.clone() }));
+                    }
+                }
+                // For a restarted owner, report only what differs from its previous map (rule D4): values that
+                // were rewritten, that have expired, or that replace a value whose expiry was not reported
+                // yet. Values restored from disk keep their timestamps.
+                Some(before)
+                    if !is_same_epoch
+                        && before.stamp == entry.stamp
+                        && before.live(now) == entry.live(now) => {}
+                Some(_) | None => changed.push(key.clone()),
+            }
+        }
+
+        for (key, entry) in shortened {
+            self.map.set(key, entry);
+        }
+        changed.extend(
+            previous.range("").filter(|(key, _)| self.map.get(key).is_none()).map(|(key, _)| key.into()),
+        );
         changed
     }
 

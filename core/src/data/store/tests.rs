@@ -22,6 +22,7 @@ use crate::wire::{
     cluster_tag, compose, encode_item,
 };
 
+mod arrivals;
 mod current;
 mod unchanged;
 

@@ -484,6 +484,23 @@ impl<'a> Peers<'a> {
         self.membership.join_targets.has_no_target_except(self.membership.members.local.addr)
     }
 
+    /// Returns whether a seed has not answered yet, and so may lead to members that this node does not know.
+    pub(crate) fn has_silent_seeds(self) -> bool {
+        self.membership.silent_seeds().next().is_some()
+    }
+
+    /// Returns whether this node knows as many members as its seeds do, or has stopped learning of them.
+    pub(crate) fn knows_cluster(self) -> bool {
+        let Membership { members, join_targets, .. } = self.membership;
+        members.cluster_size() >= join_targets.reported_members || self.has_converged()
+    }
+
+    /// Returns all other members that this node knows, whatever their state.
+    pub(crate) fn known_others(self) -> impl Iterator<Item = NodeId> + 'a {
+        let members = &self.membership.members;
+        members.table.iter().map(Entry::id).filter(|id| *id != members.local.id)
+    }
+
     /// Returns whether this node has the record of a member at each seed.
     pub(crate) fn knows_all_seeds(self) -> bool {
         let is_known_at = |addr| {

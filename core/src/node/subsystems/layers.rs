@@ -193,7 +193,8 @@ pub(super) trait DataLayer: Sync + RefUnwindSafe {
     /// Discards the withheld data, because it belongs to another generation.
     fn discard_withheld(&self, upper: &mut UpperLayers, cx: &mut Ctx<'_>) {}
 
-    fn try_start_sync(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}
+    /// Starts and ends the initial syncs of the KV store and the maps.
+    fn advance_sync(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}
 
     /// Passes received broadcasts to the maps, the KV store and the queries, and broadcasts the local writes.
     fn exchange_payloads(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}
@@ -218,12 +219,12 @@ pub(super) trait DataLayer: Sync + RefUnwindSafe {
     /// Issues the delayed writes of a node that stops without a leave.
     fn persist(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}
 
-    /// Starts to hand over the KV store. The leave must wait for pending work.
+    /// Starts to hand over the KV store and the local map. The leave must wait for pending work.
     fn begin_hand_over(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) -> Work {
         Work::Done
     }
 
-    fn close_hand_over(&self, upper: &mut UpperLayers, cx: &mut Ctx<'_>) {}
+    fn close_hand_over(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}
 }
 
 /// Elections, locks, shards, requests and registers.

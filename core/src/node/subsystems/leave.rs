@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! LeavePermanently ─► RemovingVote ─┐
-//!                           Leave ──┴─► DrainingShards ─► ReleasingLocks ─► HandingOverKv
+//!                           Leave ──┴─► DrainingShards ─► ReleasingLocks ─► HandingOverData
 //!                                       ─► AwaitingUnlocks ─► FinishingRequests ─► ReleasingLease
 //!                                       ─► announcement
 //! ```
@@ -29,7 +29,7 @@ const REQUESTS_WAIT_MAX: Duration = Duration::from_secs(1);
 const UNLOCKS_WAIT_MAX: Duration = Duration::from_millis(500);
 /// Draining and unlocking leave a quarter of the time, so that a stuck task cannot starve the later stages.
 const RELEASE_RESERVE_DIVISOR: u32 = 4;
-/// The KV handover leaves only a fifth of the time, because the later stages send little data.
+/// The handover of the data leaves only a fifth of the time, because the later stages send little data.
 const HAND_OVER_RESERVE_DIVISOR: u32 = 5;
 /// A shard waits half of the time for a successor, so that its last writes still fit into the stage.
 const SUCCESSOR_WAIT_DIVISOR: u32 = 2;
@@ -41,7 +41,7 @@ enum Stage {
     RemovingVote,
     DrainingShards,
     ReleasingLocks,
-    HandingOverKv,
+    HandingOverData,
     /// A voter keeps voting and serving the registers, so that members that stop at the same time can finish their
     /// work and release their locks (rule E25).
     AwaitingUnlocks,
@@ -80,7 +80,7 @@ impl Leave {
         let reserved = match stage {
             Stage::RemovingVote => FINAL_LEAVE_TIMEOUT,
             Stage::DrainingShards | Stage::ReleasingLocks => within / RELEASE_RESERVE_DIVISOR,
-            Stage::HandingOverKv => within / HAND_OVER_RESERVE_DIVISOR,
+            Stage::HandingOverData => within / HAND_OVER_RESERVE_DIVISOR,
             Stage::FinishingRequests => within - REQUESTS_WAIT_MAX.min(within / FINAL_WAIT_DIVISOR),
             Stage::AwaitingUnlocks => within - UNLOCKS_WAIT_MAX.min(within / FINAL_WAIT_DIVISOR),
             Stage::ReleasingLease => within / FINAL_WAIT_DIVISOR,
@@ -164,13 +164,13 @@ impl Subsystems {
         if self.leave_step(LeaveStep::ReleaseLocks, cx) == Work::Pending {
             return self.enter(Stage::ReleasingLocks, within, cx);
         }
-        self.hand_over_kv(within, cx)
+        self.hand_over_data(within, cx)
     }
 
-    /// Hands over the KV store, including the final writes made under shards and locks.
-    fn hand_over_kv(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
+    /// Hands over the KV store and the local map, including the final writes made under shards and locks.
+    fn hand_over_data(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
         if !within.is_zero() && self.layers.data.begin_hand_over(self, cx) == Work::Pending {
-            return self.enter(Stage::HandingOverKv, within, cx);
+            return self.enter(Stage::HandingOverData, within, cx);
         }
         self.await_unlocks(within, cx)
     }
@@ -203,7 +203,7 @@ impl Subsystems {
 
     fn announce_leave(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
         self.upper.get_mut().leave = None;
-        self.layers.data.close_hand_over(self.upper.get_mut(), cx);
+        self.layers.data.close_hand_over(self, cx);
         self.leave_step(LeaveStep::Finish, cx);
         self.drain_signals(cx);
 
@@ -239,8 +239,8 @@ impl Subsystems {
                 _ if !self.is_running() => self.release_lease(remaining, cx),
                 Stage::RemovingVote => self.leave(remaining.min(FINAL_LEAVE_TIMEOUT), cx),
                 Stage::DrainingShards => self.release_locks(remaining, cx),
-                Stage::ReleasingLocks => self.hand_over_kv(remaining, cx),
-                Stage::HandingOverKv => self.await_unlocks(remaining, cx),
+                Stage::ReleasingLocks => self.hand_over_data(remaining, cx),
+                Stage::HandingOverData => self.await_unlocks(remaining, cx),
                 Stage::AwaitingUnlocks => self.finish_requests(remaining, cx),
                 Stage::FinishingRequests => self.release_lease(remaining, cx),
             };
@@ -260,7 +260,7 @@ impl Subsystems {
             }
             Stage::DrainingShards => upper.shards.are_drained(),
             Stage::ReleasingLocks => upper.locks().are_released(),
-            Stage::HandingOverKv => upper.kv.has_handed_over(),
+            Stage::HandingOverData => upper.kv.has_handed_over() && upper.store.has_handed_over(),
             Stage::FinishingRequests => {
                 upper.registers.has_wound_down(cx.now) && upper.requests.has_wound_down()
             }

@@ -58,6 +58,7 @@ impl Subsystems {
             return Readiness::MetNobody;
         }
         match self.upper.get().kv.keys(&self.membership, last_event) {
+            keys if keys.is_complete() && !self.upper.get().store.is_synced() => Readiness::LacksMaps,
             keys if keys.is_complete() || !self.layers.has_data() => {
                 self.voter_readiness(config, last_event, now)
             }

@@ -2,7 +2,7 @@
 //! store (rule C3).
 //!
 //! The owning subsystem reports each [change](Comparison::touch), and [sets](Comparison::set) the item's
-//! fingerprint once the item has been [unchanged](Comparison::pop_quiet) for `quiet_after`. Until then, the
+//! fingerprint once the item has been [unchanged](Comparison::take_quiet) for `quiet_after`. Until then, the
 //! item keeps its previous fingerprint or is excluded.
 
 use alloc::vec::Vec;
@@ -11,7 +11,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::debounce::Debounce;
-use super::{Fingerprints as _, Peer, Sync, Table, Tree};
+use super::{Fingerprints as _, Peer, Sync, Table, Tree, Union};
 use crate::base::deadlines::Deadlines;
 use crate::base::id::NodeId;
 use crate::base::time::{Time, nanos};
@@ -57,24 +57,9 @@ impl Comparison {
         &self.recent_changes
     }
 
-    /// Temporarily adds the `current` fingerprints of recently changed items to the tree, and calls `visit`
-    /// with the tree and those items (rule D12).
-    pub(crate) fn with_recent<R>(
-        &mut self,
-        current: impl Fn(NodeId) -> Option<u64>,
-        visit: impl FnOnce(&Tree, &Debounce) -> R,
-    ) -> R {
-        let saved: Vec<_> = self.recent_changes.iter().map(|(id, _)| (id, self.tree.leaf(id))).collect();
-        for (id, _) in &saved {
-            self.tree.set(*id, current(*id));
-        }
-
-        let result = visit(&self.tree, &self.recent_changes);
-
-        for (id, fingerprint) in saved {
-            self.tree.set(id, fingerprint);
-        }
-        result
+    /// Returns the fingerprints of the table together with those of its `excluded` items (rule D12).
+    pub(crate) const fn including<'a>(&'a self, excluded: &'a Tree) -> Union<'a> {
+        Union(&self.tree, excluded)
     }
 
     /// Records a change to an item. Returns true if the item had no other recent change, in which case the
@@ -98,11 +83,11 @@ impl Comparison {
         }
     }
 
-    /// Removes and returns an item that has been unchanged for long enough to be compared. The caller must
-    /// update its fingerprint.
-    pub(crate) fn pop_quiet(&mut self, cx: &Ctx<'_>) -> Option<NodeId> {
+    /// Removes and returns a bounded number of items that have been unchanged for long enough to be compared.
+    /// The caller must update their fingerprints, and arm the timer for the rest.
+    pub(crate) fn take_quiet(&mut self, cx: &Ctx<'_>) -> Vec<NodeId> {
         let after = nanos(cx.config.broadcast.quiet_after);
-        self.recent_changes.pop(Time::from_nanos(cx.now.as_nanos().saturating_sub(after)))
+        self.recent_changes.take(Time::from_nanos(cx.now.as_nanos().saturating_sub(after)))
     }
 
     /// Compares the root that a member has sent with a ping or an ack, as [`Sync::on_root_hash`] does.

@@ -4,10 +4,12 @@
 //! therefore use the last stable state of an item until the item has been unchanged for a while.
 
 use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
 use crate::base::id::NodeId;
+use crate::base::limits::KEYS_PER_TICK_MAX;
 use crate::base::time::Time;
 
 /// The items that have changed since they were last compared.
@@ -37,24 +39,27 @@ impl Debounce {
         self.queue.front().map(|(first_change, _)| *first_change)
     }
 
-    /// Removes and returns an item that has not changed since `before`.
-    pub(crate) fn pop(&mut self, before: Time) -> Option<NodeId> {
-        while let Some((first_change, id)) = self.queue.front().copied() {
-            if first_change > before {
-                return None;
-            }
+    /// Removes and returns items that have not changed since `before`. Examines a bounded number, so some
+    /// may remain.
+    pub(crate) fn take(&mut self, before: Time) -> Vec<NodeId> {
+        let mut quiet = Vec::new();
 
+        for _ in 0..KEYS_PER_TICK_MAX {
+            let Some(&(_, id)) = self.queue.front().filter(|(queued_at, _)| *queued_at <= before) else {
+                break;
+            };
             self.queue.pop_front();
+
             match self.changed.get(&id) {
                 Some(changed) if *changed > before => self.queue.push_back((*changed, id)),
                 Some(_) => {
                     self.changed.remove(&id);
-                    return Some(id);
+                    quiet.push(id);
                 }
                 None => {}
             }
         }
-        None
+        quiet
     }
 
     /// Whether an item has changed recently.

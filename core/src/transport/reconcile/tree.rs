@@ -214,6 +214,34 @@ impl Fingerprints for Tree {
     }
 }
 
+/// The items of two trees that have no item in common.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Union<'a>(pub(super) &'a Tree, pub(super) &'a Tree);
+
+impl Fingerprints for Union<'_> {
+    fn root(&self) -> u64 {
+        self.0.root.wrapping_add(self.1.root)
+    }
+
+    fn leaf(&self, id: NodeId) -> Option<u64> {
+        self.0.leaf(id).or_else(|| self.1.leaf(id))
+    }
+
+    fn items(&self, range: KeyRange) -> impl Iterator<Item = (NodeId, u64)> {
+        let (mut left, mut right) = (self.0.items(range).peekable(), self.1.items(range).peekable());
+        core::iter::from_fn(move || {
+            let next_right = right.peek().map(|(id, _)| position(*id));
+            left.next_if(|(id, _)| next_right.is_none_or(|next| position(*id) < next))
+                .or_else(|| right.next())
+        })
+    }
+
+    fn parts(&self, range: KeyRange) -> [Part; SUB_RANGES] {
+        let (left, right) = (self.0.parts(range), self.1.parts(range));
+        core::array::from_fn(|index| Part::sum(&[left[index], right[index]]))
+    }
+}
+
 /// Maps an id to its position with a fixed permutation (the finaliser of splitmix64), so that ranges of equal
 /// width hold about the same number of items even if ids are consecutive.
 #[inline(always)]

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::io::{IsTerminal, stdout};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde_json::json;
 
@@ -20,8 +21,10 @@ use crate::client::text::text;
 use crate::client::writes::{delete_write, put_write};
 use crate::protocol::maps::{KvView, WriteView};
 use crate::protocol::refusal::Unsupported;
-use crate::protocol::{INITIAL_SYNC_TIMEOUT, Reply, Request};
+use crate::protocol::{BUSY_DELETE_TIMEOUT, INITIAL_SYNC_TIMEOUT, Reply, Request};
 
+/// How long the agent may take for a request that waits for the initial KV sync.
+const REPLY_TIMEOUT: Duration = INITIAL_SYNC_TIMEOUT.saturating_add(RESPONSE_TIMEOUT);
 /// The largest `store.quota_bytes`.
 const QUOTA_BYTES_MAX: usize = 1 << 30;
 /// How much of a backup is checked if no agent responds.
@@ -102,14 +105,18 @@ fn connect_with_codes(control: Option<PathBuf>) -> Result<Option<UnixStream>, Fa
 
 /// Waits for the reply, and prints a refusal as JSON.
 fn coded_reply(agent: &mut Agent<'_>) -> Result<Reply, Failure> {
-    let response = agent.response(Some(INITIAL_SYNC_TIMEOUT + RESPONSE_TIMEOUT))?;
+    let response = agent.response(Some(REPLY_TIMEOUT))?;
     response.print_refusal();
     response.into_reply()
 }
 
 /// Waits for the reply, and explains the refusal of an older agent that has no KV store.
 fn reply(agent: &mut Agent<'_>) -> Result<Reply, Failure> {
-    agent.reply(Some(INITIAL_SYNC_TIMEOUT + RESPONSE_TIMEOUT)).map_err(|failure| match &failure {
+    reply_within(agent, REPLY_TIMEOUT)
+}
+
+fn reply_within(agent: &mut Agent<'_>, within: Duration) -> Result<Reply, Failure> {
+    agent.reply(Some(within)).map_err(|failure| match &failure {
         Failure::Refused(reason) if Unsupported::from_text(reason) == Some(Unsupported::Request) => {
             Failure::Refused(
                 "the agent runs an older version that does not support the KV store; upgrade it".to_owned(),
@@ -216,7 +223,7 @@ fn usage(control: Option<PathBuf>) -> Result<(usize, Quota), Failure> {
     let stream = connect(control)?;
     let quota = |bytes| Quota { target: Target::Kv, bytes };
 
-    match Agent::send(&stream, &Request::KvUsage {})?.reply(Some(INITIAL_SYNC_TIMEOUT + RESPONSE_TIMEOUT)) {
+    match Agent::send(&stream, &Request::KvUsage {})?.reply(Some(REPLY_TIMEOUT)) {
         Ok(Reply::KvUsage { bytes, quota_bytes }) => Ok((bytes, quota(quota_bytes as usize))),
         Ok(_) => Err(unexpected_reply()),
         Err(Failure::Refused(_)) => {
@@ -259,7 +266,11 @@ pub(super) fn print_imported(written: usize, kept: usize, json: bool) {
 /// Sends one batch of writes. `done` is the number of keys in earlier batches. Those batches stay in effect
 /// if the agent refuses this one.
 fn send_batch(stream: &UnixStream, request: &Request, done: usize, verb: &str) -> Result<Reply, Failure> {
-    match reply(&mut Agent::send(stream, request)?) {
+    // Only deletes are sent as batches of plain writes, and those may have to wait for a slow member.
+    let may_be_busy = matches!(request, Request::KvWrite { .. });
+    let within = if may_be_busy { REPLY_TIMEOUT + BUSY_DELETE_TIMEOUT } else { REPLY_TIMEOUT };
+
+    match reply_within(&mut Agent::send(stream, request)?, within) {
         Err(Failure::Refused(reason)) if done > 0 => {
             Err(Failure::Refused(format!("failed after {done} keys were {verb}: {reason}")))
         }

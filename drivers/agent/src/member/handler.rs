@@ -203,7 +203,7 @@ impl RequestHandler {
             Request::Keys { prefix } => Ok(self.keys(&prefix)),
             Request::Snapshot {} => Ok(self.snapshot()),
             Request::Watch { prefix, initial } => self.watch(&prefix, initial.into(), caller),
-            Request::KvWrite { writes } => self.kv_write(writes),
+            Request::KvWrite { writes } => self.kv_write(writes, caller),
             Request::KvImport { writes } => self.kv_import(writes),
             Request::KvGet { key } => {
                 self.check_name_len(Field::Key, &key, KEY_BYTES_MAX, caller)?;

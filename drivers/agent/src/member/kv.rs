@@ -1,20 +1,24 @@
 //! The agent's handlers for KV store requests.
 
-use std::iter;
+use std::time::{Duration, Instant};
+use std::{iter, thread};
 
-use bruit_udp::core::{Answer, Command, Expect, Notice, Rejected, Write};
-use bruit_udp::{DriverNotice, KvFollower, KvUpdate};
+use bruit_udp::KvUpdate;
+use bruit_udp::core::{Answer, Command, Expect, Rejected, Write};
 
 use crate::base::label::quoted;
 use crate::member::control::Caller;
 use crate::member::handler::RequestHandler;
 use crate::protocol::maps::{KvView, WatchStart, WriteView};
 use crate::protocol::refusal::{Code, Refusal};
-use crate::protocol::{INITIAL_SYNC_TIMEOUT, Reply};
+use crate::protocol::{BUSY_DELETE_TIMEOUT, INITIAL_SYNC_TIMEOUT, Reply};
+
+/// The pause before a delete that was refused as busy is repeated.
+const BUSY_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl RequestHandler {
     /// Writes to the KV store. A conditional write first waits for the initial KV sync.
-    pub(crate) fn kv_write(&self, writes: Vec<WriteView>) -> Result<Reply, Refusal> {
+    pub(crate) fn kv_write(&self, writes: Vec<WriteView>, caller: &Caller<'_>) -> Result<Reply, Refusal> {
         let if_changed = writes.iter().any(|write| write.if_changed);
         if if_changed && !writes.iter().all(|write| write.if_changed) {
             return Err(Refusal::invalid("if_changed must be set for all writes of a request, or for none"));
@@ -26,8 +30,8 @@ impl RequestHandler {
         }
 
         let expects_absent = writes.iter().any(|write| write.expect == Expect::Nothing);
-        match self.bruit.command(if if_changed { Command::KvIfChanged(writes) } else { Command::Kv(writes) })
-        {
+        let command = if if_changed { Command::KvIfChanged(writes) } else { Command::Kv(writes) };
+        match self.write_when_free(&command, caller) {
             Ok(Answer::Kv { version, replaced }) => {
                 let without = self.bruit.read(|node| node.kv().members_without());
                 Ok(Reply::KvWritten { version: version.to_string(), replaced, without })
@@ -38,6 +42,21 @@ impl RequestHandler {
                 Err(Refusal::new(Code::Conflict, text))
             }
             Err(rejected) => Err(self.refusal_for(&rejected)),
+        }
+    }
+
+    /// Runs a write, and repeats it while its deletes must wait for earlier ones to reach the other members.
+    fn write_when_free(&self, command: &Command, caller: &Caller<'_>) -> Result<Answer, Rejected> {
+        let started = Instant::now();
+        loop {
+            match self.bruit.command(command.clone()) {
+                Err(Rejected::Busy { .. })
+                    if started.elapsed() < BUSY_DELETE_TIMEOUT && !caller.has_hung_up() =>
+                {
+                    thread::sleep(BUSY_RETRY_INTERVAL);
+                }
+                result => return result,
+            }
         }
     }
 
@@ -115,13 +134,11 @@ impl RequestHandler {
             self.require_initial_sync()?;
         }
 
-        let is_change = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::KvChanged));
-        let mut notices = self.hub.subscribe(is_change);
         let subscription = caller.subscribe()?;
         caller.disable_write_timeout()?;
 
-        let mut follower = KvFollower::new(prefix.to_owned());
-        let current = self.bruit.read(|node| follower.next(node.kv()));
+        let mut watch = self.bruit.kv().watch(prefix);
+        let current = watch.next_within(Duration::ZERO);
         let send = |reply| caller.reply(reply);
         send(Reply::Listening {})?;
         if let (WatchStart::Values, Some(KvUpdate::All(entries))) = (start, current) {
@@ -131,9 +148,8 @@ impl RequestHandler {
             }
         }
 
-        while subscription.next(&mut notices)?.is_some() {
-            let update = || self.bruit.read(|node| follower.next(node.kv()));
-            for reply in iter::from_fn(update).flat_map(replies) {
+        while let Some(update) = subscription.next_update(&mut watch, &self.bruit)? {
+            for reply in replies(update) {
                 send(reply)?;
             }
         }
@@ -156,6 +172,7 @@ fn replies(update: KvUpdate) -> Vec<Reply> {
 
 #[cfg(test)]
 mod tests {
+    use bruit_udp::KvFollower;
     use bruit_udp::core::limits::CHANGES_MAX;
     use bruit_udp::core::{Boot, Config, Event, Node, NodeId, Time};
 

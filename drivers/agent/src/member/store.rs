@@ -1,8 +1,11 @@
 //! The agent's handlers for member map requests.
 
+use std::iter;
+use std::time::Duration;
+
+use bruit_udp::StoreUpdate;
 use bruit_udp::core::store::Change;
-use bruit_udp::core::{Node, Notice, Rejected};
-use bruit_udp::{DriverNotice, Follower, StoreUpdate};
+use bruit_udp::core::{Node, Rejected};
 
 use crate::base::bytes::Bytes;
 use crate::base::label::{node_label, quoted};
@@ -89,13 +92,12 @@ impl RequestHandler {
         start: WatchStart,
         caller: &Caller<'_>,
     ) -> Result<Reply, Refusal> {
-        let is_change = |notice: &DriverNotice| matches!(notice, DriverNotice::Node(Notice::StoreChanged));
-        let mut notices = self.hub.subscribe(is_change);
         let subscription = caller.subscribe()?;
         caller.disable_write_timeout()?;
 
-        let mut follower = Follower::new(prefix.to_owned());
-        let current: Vec<_> = self.bruit.read(|node| match follower.next(node.store()) {
+        let mut watch = self.bruit.follow(prefix);
+        let first = watch.next_within(Duration::ZERO);
+        let current: Vec<_> = self.bruit.read(|node| match first {
             Some(StoreUpdate::All(values)) if start == WatchStart::Values => values
                 .iter()
                 .map(|entry| ValueView::new(node, entry.owner, &entry.key, Some(entry)))
@@ -112,9 +114,8 @@ impl RequestHandler {
             }
         }
 
-        while subscription.next(&mut notices)?.is_some() {
-            let changes = self.bruit.read(|node| changes(node, &mut follower));
-            for change in changes {
+        while let Some(update) = subscription.next_update(&mut watch, &self.bruit)? {
+            for change in self.bruit.read(|node| replies(node, update)) {
                 send(change)?;
             }
         }
@@ -152,32 +153,32 @@ fn require_local_value(node: &Node, key: &str) -> Result<(), String> {
     })
 }
 
-/// Returns the member map changes that a watching client has not seen yet. If the client has fallen too far
-/// behind, returns `MissedChanges` and all current values.
-fn changes(node: &Node, follower: &mut Follower) -> Vec<Reply> {
-    let mut replies = Vec::new();
-    while let Some(update) = follower.next(node.store()) {
-        match update {
-            StoreUpdate::All(values) => {
-                replies.push(Reply::MissedChanges { values: values.len() });
-                let views =
-                    values.iter().map(|entry| ValueView::new(node, entry.owner, &entry.key, Some(entry)));
-                replies.extend(views.map(Reply::Changed));
-            }
-            StoreUpdate::Changed(Change { owner, key, value }) => {
-                replies.push(Reply::Changed(ValueView::new(node, owner, &key, value.as_ref())));
-            }
+/// Converts an update of the member maps into replies for a watching client. A client that has fallen too far
+/// behind gets `MissedChanges` and all current values.
+fn replies(node: &Node, update: StoreUpdate) -> Vec<Reply> {
+    match update {
+        StoreUpdate::All(values) => {
+            let missed = Reply::MissedChanges { values: values.len() };
+            let views = values.iter().map(|entry| ValueView::new(node, entry.owner, &entry.key, Some(entry)));
+            iter::once(missed).chain(views.map(Reply::Changed)).collect()
+        }
+        StoreUpdate::Changed(Change { owner, key, value }) => {
+            vec![Reply::Changed(ValueView::new(node, owner, &key, value.as_ref()))]
         }
     }
-    replies
 }
 
 #[cfg(test)]
 mod tests {
+    use bruit_udp::Follower;
     use bruit_udp::core::limits::CHANGES_MAX;
     use bruit_udp::core::{Boot, Command, Config, Event, NodeId, Time, Write};
 
     use super::*;
+
+    fn changes(node: &Node, follower: &mut Follower) -> Vec<Reply> {
+        iter::from_fn(|| follower.next(node.store())).flat_map(|update| replies(node, update)).collect()
+    }
 
     #[test]
     fn slow_member_map_watcher_is_told_that_it_missed_changes() {

@@ -5,13 +5,15 @@
 
 #![cfg_attr(not(feature = "udp"), allow(dead_code, unreachable_pub, reason = "only the UDP drivers wait"))]
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
-use bruit_core::Notice;
 use bruit_core::requests::RequestId;
+use bruit_core::store::Cursor;
+use bruit_core::{Node, Notice};
 
 /// The part of a node that a caller waits for. The stop of the node concerns every topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +39,37 @@ pub enum Topic {
     End,
     /// The cancellation of a taken request.
     Cancellation(RequestId),
+    /// The keys with this prefix.
+    Keys(KeySpace, String),
+}
+
+/// A store whose keys can be watched.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum KeySpace {
+    /// The member maps.
+    Maps,
+    /// The KV store.
+    Kv,
+}
+
+impl KeySpace {
+    fn cursor(self, node: &Node) -> Cursor {
+        match self {
+            Self::Maps => node.store().cursor(),
+            Self::Kv => node.kv().cursor(),
+        }
+    }
+
+    /// Returns the keys that have changed since a cursor, or `None` if the node no longer knows them all.
+    fn changed_keys(self, node: &Node, since: Cursor) -> Option<Vec<Cow<'_, str>>> {
+        Some(match self {
+            Self::Maps => {
+                node.store().changes("", since).ok()?.into_iter().map(|change| change.key).collect()
+            }
+            Self::Kv => node.kv().changes("", since).ok()?.into_iter().map(|change| change.key).collect(),
+        })
+    }
 }
 
 /// The waiters of one node. They have their own mutex, so a [`Waiter`] can be dropped while the driver is
@@ -48,8 +81,60 @@ pub(crate) struct Waiters(Arc<Mutex<Registry>>);
 struct Registry {
     topics: BTreeMap<Topic, BTreeMap<u64, Waker>>,
     created: u64,
+    /// For each store with registered watchers, the position up to which no change has concerned them.
+    examined: BTreeMap<KeySpace, Cursor>,
+    /// That position for each watcher that has been woken, and has not read its changes yet.
+    skipped: BTreeMap<u64, Cursor>,
     /// The wake-ups that are due, in order. It is `Some` only while a [`DeferredWakes`] exists.
     deferred: Option<Vec<Waker>>,
+}
+
+impl Registry {
+    /// Removes the waiters of a topic, and returns their wakers.
+    fn take(&mut self, topic: &Topic) -> BTreeMap<u64, Waker> {
+        let wakers = self.topics.remove(topic).unwrap_or_default();
+        if let Topic::Keys(space, _) = topic
+            && let Some(examined) = self.examined.get(space)
+        {
+            self.skipped.extend(wakers.keys().map(|number| (*number, *examined)));
+        }
+        wakers
+    }
+
+    fn watched(&self, space: KeySpace) -> impl Iterator<Item = &Topic> {
+        let topics = self.topics.range(Topic::Keys(space, String::new())..).map(|(topic, _)| topic);
+        topics.take_while(move |topic| matches!(topic, Topic::Keys(other, _) if *other == space))
+    }
+
+    /// Removes the watchers of the keys that have changed, and returns their wakers.
+    fn take_watchers(&mut self, space: KeySpace, node: &Node) -> BTreeMap<u64, Waker> {
+        let mut wakers = BTreeMap::new();
+        let examined = self.examined.get(&space).copied().filter(|_| self.watched(space).next().is_some());
+        let Some(examined) = examined else { return wakers };
+
+        match space.changed_keys(node, examined) {
+            Some(keys) => {
+                for key in keys {
+                    // The cost depends on the length of the key, and not on the number of watchers.
+                    let mut topic = Topic::Keys(space, key.into_owned());
+                    wakers.extend(self.take(&topic));
+                    while let Topic::Keys(_, prefix) = &mut topic
+                        && prefix.pop().is_some()
+                    {
+                        wakers.extend(self.take(&topic));
+                    }
+                }
+            }
+            None => {
+                for topic in self.watched(space).cloned().collect::<Vec<_>>() {
+                    wakers.extend(self.take(&topic));
+                }
+            }
+        }
+
+        self.examined.insert(space, space.cursor(node));
+        wakers
+    }
 }
 
 impl Waiters {
@@ -69,8 +154,16 @@ impl Waiters {
     }
 
     pub(crate) fn wake_all(&self) {
-        let topics = std::mem::take(&mut self.lock().topics);
-        self.wake_tasks(topics.into_values().flat_map(BTreeMap::into_values));
+        let mut registry = self.lock();
+        let topics: Vec<Topic> = registry.topics.keys().cloned().collect();
+        let wakers: Vec<Waker> = topics.iter().flat_map(|topic| registry.take(topic).into_values()).collect();
+        drop(registry);
+        self.wake_tasks(wakers);
+    }
+
+    fn wake_watchers(&self, space: KeySpace, node: &Node) {
+        let wakers = self.lock().take_watchers(space, node);
+        self.wake_tasks(wakers.into_values());
     }
 
     pub(crate) fn wake_tasks(&self, wakers: impl IntoIterator<Item = Waker>) {
@@ -88,14 +181,20 @@ impl Waiters {
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "other notices change only the status")]
-    pub(crate) fn on_notice(&self, notice: &Notice<'_>) {
+    pub(crate) fn on_notice(&self, notice: &Notice<'_>, node: &Node) {
         match notice {
             Notice::Member { .. } => {
                 self.wake(&Topic::Members);
                 self.wake(&Topic::Maps);
             }
-            Notice::StoreChanged => self.wake(&Topic::Maps),
-            Notice::KvChanged => self.wake(&Topic::Kv),
+            Notice::StoreChanged => {
+                self.wake(&Topic::Maps);
+                self.wake_watchers(KeySpace::Maps, node);
+            }
+            Notice::KvChanged => {
+                self.wake(&Topic::Kv);
+                self.wake_watchers(KeySpace::Kv, node);
+            }
             Notice::Lock { name, .. } => self.wake(&Topic::Lock(name.to_string())),
             Notice::Shards { set, .. } => self.wake(&Topic::Shards(set.to_string())),
             Notice::Shard { set, shard, .. } => {
@@ -132,11 +231,36 @@ impl Waiter {
     pub fn register(&self, waker: &Waker) {
         self.waiters.lock().topics.entry(self.topic.clone()).or_default().insert(self.number, waker.clone());
     }
+
+    /// Registers a watcher that has read all changes of its keys.
+    pub fn watch(&self, waker: &Waker, node: &Node) {
+        if let Topic::Keys(space, _) = self.topic {
+            let mut registry = self.waiters.lock();
+            if registry.watched(space).next().is_none() {
+                registry.examined.insert(space, space.cursor(node));
+            }
+        }
+        self.register(waker);
+    }
+
+    /// Returns the position up to which no change has concerned this watcher, if it has waited since its last
+    /// read. It must continue from there, or the changes of other keys would make it fall behind.
+    #[must_use]
+    pub fn take_skipped(&self) -> Option<Cursor> {
+        let Topic::Keys(space, _) = self.topic else { return None };
+        let mut registry = self.waiters.lock();
+
+        let is_waiting =
+            registry.topics.get(&self.topic).is_some_and(|wakers| wakers.contains_key(&self.number));
+        let skipped = registry.skipped.remove(&self.number);
+        if is_waiting { registry.examined.get(&space).copied() } else { skipped }
+    }
 }
 
 impl Drop for Waiter {
     fn drop(&mut self) {
         let mut registry = self.waiters.lock();
+        registry.skipped.remove(&self.number);
         let Some(wakers) = registry.topics.get_mut(&self.topic) else { return };
         wakers.remove(&self.number);
         if wakers.is_empty() {
@@ -155,6 +279,9 @@ impl fmt::Debug for Waiter {
 mod tests {
     use std::sync::mpsc::{Sender, channel};
     use std::task::Wake;
+
+    use bruit_core::limits::CHANGES_MAX;
+    use bruit_core::{Boot, Command, Config, Event, NodeId, Time, Write};
 
     use super::*;
 
@@ -175,11 +302,39 @@ mod tests {
             waiter.register(&Arc::new(Reporter(index, sender.clone())).into());
         }
 
-        waiters.on_notice(&Notice::KvChanged);
+        waiters.wake(&Topic::Kv);
         assert!(woken.try_iter().eq([0, 2]));
 
         drop(all);
         assert!(waiters.lock().topics.is_empty());
+    }
+
+    #[test]
+    fn a_write_wakes_only_the_watchers_of_its_key_and_the_others_do_not_fall_behind() {
+        let boot = Boot::new(NodeId(1), "one", ([127, 0, 0, 1], 1).into(), 1, [1; 32]);
+        let mut node =
+            Node::new(boot, Config::local("test"), Time::ZERO).expect("the configuration is valid");
+        let waiters = Waiters::default();
+        let (sender, woken) = channel();
+        let watchers = ["a/", "b/", ""].map(|prefix| waiters.add(Topic::Keys(KeySpace::Kv, prefix.into())));
+        for (index, watcher) in watchers.iter().enumerate() {
+            watcher.watch(&Arc::new(Reporter(index, sender.clone())).into(), &node);
+        }
+
+        let mut put = |key: &str| {
+            let before = node.kv().cursor();
+            node.handle(Event::Command(Command::Kv(vec![Write::put(key, "x")])), Time::ZERO);
+            waiters.on_notice(&Notice::KvChanged, &node);
+            before
+        };
+        for _ in 0..=CHANGES_MAX {
+            put("a/key");
+        }
+        assert!(woken.try_iter().eq([0, 2]));
+
+        let before_its_key = put("b/key");
+        assert!(woken.try_iter().eq([1]));
+        assert_eq!(watchers[1].take_skipped(), Some(before_its_key));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bruit_core::store::{Change, Cursor, Maps, Value};
 use bruit_core::{Node, kv};
 
-use crate::base::waiters::Topic;
+use crate::base::waiters::{KeySpace, Topic};
 
 /// An update from a watch on the member maps.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +44,15 @@ pub trait Follows {
 
     /// Returns the cursor after the node's latest change.
     fn cursor_of(node: &Node) -> Cursor;
+
+    /// Returns the topic that wakes a reader of the keys under `prefix`.
+    #[must_use]
+    fn topic_of(_prefix: &str) -> Topic {
+        Self::TOPIC
+    }
+
+    /// Skips the changes before `cursor`, none of which concerns this watch.
+    fn skip_to(&mut self, _cursor: Cursor) {}
 }
 
 /// A reader's position in the sequence of changes, restricted to the keys under one prefix.
@@ -123,6 +132,14 @@ impl Follows for Follower {
     fn cursor_of(node: &Node) -> Cursor {
         node.store().cursor()
     }
+
+    fn topic_of(prefix: &str) -> Topic {
+        Topic::Keys(KeySpace::Maps, prefix.to_owned())
+    }
+
+    fn skip_to(&mut self, cursor: Cursor) {
+        self.0.since = self.0.since.max(Some(cursor));
+    }
 }
 
 /// A cursor over the changes to a key prefix in the KV store.
@@ -164,6 +181,14 @@ impl Follows for KvFollower {
 
     fn cursor_of(node: &Node) -> Cursor {
         node.kv().cursor()
+    }
+
+    fn topic_of(prefix: &str) -> Topic {
+        Topic::Keys(KeySpace::Kv, prefix.to_owned())
+    }
+
+    fn skip_to(&mut self, cursor: Cursor) {
+        self.0.since = self.0.since.max(Some(cursor));
     }
 }
 

@@ -32,7 +32,7 @@ impl Repairs {
 
     /// Updates the fingerprints of the origins that have been idle for long enough.
     pub(in crate::data::broadcast) fn on_debounce_due(&mut self, bcx: &mut BroadcastCtx<'_, '_>) {
-        while let Some(origin) = self.marks.pop_quiet(bcx.cx) {
+        for origin in self.marks.take_quiet(bcx.cx) {
             self.update_fingerprint(origin, bcx.log);
         }
         self.announce_busy_origins(bcx);

@@ -11,7 +11,7 @@ use crate::base::key::{ENTRY_BYTES, Key};
 use crate::data::kv::entry::{Entry, Rank};
 use crate::data::kv::send::RESPONSE_BYTES_MAX;
 use crate::data::kv::table::{Table, id_of};
-use crate::transport::reconcile::{Fingerprints as _, Tree, id_at, position};
+use crate::transport::reconcile::{Fingerprints, id_at, position};
 use crate::wire::{Compare, Items, KeyRange, RangeItems, SUB_RANGES};
 
 /// At these sizes of the checklist, further descriptions are ignored, and requested again later.
@@ -62,7 +62,12 @@ pub(super) struct Checklist {
 
 impl Goal {
     /// Closes the sub-ranges that are equal or have nothing to transfer. Returns the local fingerprints.
-    fn close_parts(self, range: KeyRange, open: &mut OpenParts, tree: &Tree) -> [u64; SUB_RANGES] {
+    fn close_parts(
+        self,
+        range: KeyRange,
+        open: &mut OpenParts,
+        tree: &impl Fingerprints,
+    ) -> [u64; SUB_RANGES] {
         let local = tree.parts(range).map(|part| part.fingerprint);
         for (part, local) in open.iter_mut().zip(local) {
             part.take_if(|remote| {
@@ -106,7 +111,7 @@ impl Checklist {
     }
 
     /// Replaces open ranges with their differing sub-ranges. Returns whether any range was open.
-    pub(super) fn on_fingerprints(&mut self, compare: Compare<'_>, tree: &Tree) -> bool {
+    pub(super) fn on_fingerprints(&mut self, compare: Compare<'_>, tree: &impl Fingerprints) -> bool {
         let mut has_progress = false;
         for (range, remote) in compare.ranges() {
             if range.depth() == KeyRange::DEPTH_MAX || self.ranges.len() >= RANGES_MAX || !self.close(range) {
@@ -124,7 +129,7 @@ impl Checklist {
     }
 
     /// Replaces open ranges with their differing keys. Returns whether a range or a key was checked off.
-    pub(super) fn on_lists(&mut self, items: Items<'_>, tree: &Tree, table: &Table) -> bool {
+    pub(super) fn on_lists(&mut self, items: Items<'_>, tree: &impl Fingerprints, table: &Table) -> bool {
         let mut has_progress = false;
         for list in items.ranges() {
             if self.key_count() < KEYS_MAX && self.close(list.range) {
@@ -140,13 +145,13 @@ impl Checklist {
         has_progress
     }
 
-    fn add_missing(&mut self, list: RangeItems<'_>, tree: &Tree) {
+    fn add_missing(&mut self, list: RangeItems<'_>, tree: &impl Fingerprints) {
         for (id, listed) in list.iter().filter(|(id, listed)| tree.leaf(*id) != Some(*listed)) {
             self.missing.insert(position(id), Missing { listed: Vec::from([listed]), is_changing: false });
         }
     }
 
-    fn add_undelivered(&mut self, list: RangeItems<'_>, tree: &Tree, table: &Table) {
+    fn add_undelivered(&mut self, list: RangeItems<'_>, tree: &impl Fingerprints, table: &Table) {
         for (id, local) in tree.items(list.range) {
             let remote = list.iter().find(|(listed, _)| *listed == id).map(|(_, remote)| remote);
             if remote == Some(local) {
@@ -162,7 +167,7 @@ impl Checklist {
 
     /// Records the partner's current versions of missing keys. Returns whether any key is no longer missing,
     /// because this node has that version or the partner has dropped the tombstone.
-    fn update_missing(&mut self, list: RangeItems<'_>, tree: &Tree) -> bool {
+    fn update_missing(&mut self, list: RangeItems<'_>, tree: &impl Fingerprints) -> bool {
         let mut done = Vec::new();
         for (at, missing) in self.missing.range_mut(list.range.first()..=list.range.last()) {
             match list.iter().find(|(id, _)| position(*id) == *at) {
@@ -213,7 +218,7 @@ impl Checklist {
     }
 
     /// Adds the next ranges and keys to a request. Returns whether a range has become equal since the last one.
-    pub(super) fn fill(&mut self, request: &mut Request, tree: &Tree) -> bool {
+    pub(super) fn fill(&mut self, request: &mut Request, tree: &impl Fingerprints) -> bool {
         self.fill_keys(request);
 
         let mut has_progress = false;
@@ -295,7 +300,11 @@ mod tests {
         let item = stamp.map(|stamp| (id_of(&key()), version(stamp).fingerprint(&key())));
         let mut bytes = Vec::new();
         put_items_range(&mut bytes, range, item.as_slice());
-        checklist.on_lists(Items::of(0, 0, &bytes), &Tree::new(), &Table::default());
+        checklist.on_lists(
+            Items::of(0, 0, &bytes),
+            &crate::transport::reconcile::Tree::new(),
+            &Table::default(),
+        );
     }
 
     fn missing_version(stamp: u64) -> Checklist {

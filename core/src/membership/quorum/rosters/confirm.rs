@@ -145,6 +145,20 @@ impl Rosters {
             && (self.founders.have_no_past || peers.live_roster_refs().any(lists_this_process))
     }
 
+    /// Whether this process and all others that it knows are the founders of their cluster (rule D12).
+    pub(crate) fn knows_only_founders(&self, peers: Peers<'_>) -> bool {
+        let is_author = |id| peers.supports(id, Capability::HasFoundedCluster);
+        let founders = peers
+            .known_others()
+            .find(|id| is_author(*id))
+            .map_or_else(|| self.founders.clone(), |id| peers.founders(id));
+
+        self.is_founder(peers)
+            && peers
+                .known_others()
+                .all(|id| is_author(id) || peers.boot_of(id).is_some_and(|boot| founders.lists(boot)))
+    }
+
     /// Returns whether the roster gives a vote to this node, which has no coordination layer. It then never confirms
     /// the roster, and so neither stores nor advertises it. A later process with all layers would otherwise take it
     /// as proof that it has been a voter, and has missed nothing (rule G9).

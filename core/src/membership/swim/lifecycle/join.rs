@@ -29,7 +29,7 @@ use crate::membership::swim::source::Challenge;
 use crate::membership::swim::table::Entry;
 use crate::membership::swim::updates::{accusation_to, live_verdict_of};
 use crate::membership::swim::{Members, Membership, Reply, Source, Timer};
-use crate::transport::context::Ctx;
+use crate::transport::context::{Ctx, Signal};
 use crate::wire::{
     Alive, Datagram, Header, Holder, Join, JoinAnswer, JoinEcho, JoinRefusal, Message, NameState, Record,
     RecordBuffer, Swim, Trust,
@@ -92,10 +92,13 @@ fn send_refusal(source: &Source, cx: &mut Ctx<'_>) {
 }
 
 impl Membership {
-    /// Sends a Join to every seed, and repeats until one responds. After that, healing contacts the seeds.
+    /// Sends a Join to every seed, and repeats until one responds.
+    ///
+    /// That seed may be as new as this node, so the silent ones are retried until the initial sync has ended
+    /// (rule D12). After that, healing contacts them.
     pub(in crate::membership::swim) fn contact_seeds(&mut self, cx: &mut Ctx<'_>) {
         if self.join_targets.joined {
-            return;
+            return self.contact_silent_seeds(cx);
         }
 
         let failures = self.join_targets.failures(self.members.local.addr, cx.now);
@@ -112,7 +115,29 @@ impl Membership {
         }
     }
 
-    /// Sends a Join to each newly added address, and schedules retries until this node has joined.
+    fn contact_silent_seeds(&mut self, cx: &mut Ctx<'_>) {
+        if !cx.kv.is_syncing() {
+            return;
+        }
+
+        let silent: Vec<_> = self.silent_seeds().collect();
+        for seed in &silent {
+            self.send_join(seed.addr, seed.cookie, cx);
+        }
+        if !silent.is_empty() {
+            self.members.deadlines.arm(Timer::Join, cx.now + cx.config.membership.join_interval, cx.now);
+        }
+    }
+
+    /// Returns the seeds at which no live member has answered a Join, although one might.
+    pub(in crate::membership::swim) fn silent_seeds(&self) -> impl Iterator<Item = JoinTarget> {
+        self.join_targets.others(self.members.local.addr).filter(|seed| {
+            let has_answered = self.members.table.get(seed.member).is_some_and(Entry::is_live);
+            !has_answered && !seed.is_other_cluster && !is_multicast_or_broadcast(seed.addr.ip())
+        })
+    }
+
+    /// Sends a Join to each newly added address, and schedules its retries.
     pub(in crate::membership::swim) fn contact_new_addrs(&mut self, addrs: &[SocketAddr], cx: &mut Ctx<'_>) {
         if self.members.is_dormant() {
             return;
@@ -129,7 +154,8 @@ impl Membership {
         for addr in addrs.iter().filter(|addr| **addr != local) {
             self.send_join(*addr, 0, cx);
         }
-        if !self.join_targets.joined && self.members.deadlines.at(Timer::Join).is_none() {
+        let is_retried = !self.join_targets.joined || cx.kv.is_syncing();
+        if is_retried && self.members.deadlines.at(Timer::Join).is_none() {
             self.members.deadlines.arm(Timer::Join, cx.now + cx.config.membership.join_interval, cx.now);
         }
     }
@@ -602,6 +628,11 @@ impl Membership {
         }
 
         source.answers_join = true;
+        if self.join_targets.joined && self.silent_seeds().any(|seed| seed.addr == from) {
+            cx.signals.push(Signal::LateSeed(source.sender));
+        }
+
+        self.join_targets.reported_members = self.join_targets.reported_members.max(answer.members);
         self.join_targets.drop_hints_unless_at(from);
         self.join_targets.update(from, |join_target| {
             join_target.member = source.sender;
@@ -679,7 +710,7 @@ impl Membership {
     pub(in crate::membership::swim) fn first_contact(&mut self, via: NodeId, cx: &mut Ctx<'_>) {
         if !self.join_targets.joined {
             self.join_targets.joined = true;
-            self.members.deadlines.cancel(Timer::Join);
+            self.members.deadlines.arm_by(Timer::Join, cx.now + cx.config.membership.join_interval, cx.now);
             cx.out.notify(Notice::Joined { via });
         }
     }

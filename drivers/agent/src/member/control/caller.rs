@@ -5,9 +5,10 @@ use std::io::{self, BufRead as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use bruit_udp::{DriverNotice, Notices, RecvError};
+use bruit_driver::Follows;
+use bruit_udp::{Bruit, DriverNotice, Follow, Notices, RecvError};
 use rustix::io::{Errno, retry_on_intr};
-use rustix::net::{RecvFlags, recv};
+use rustix::net::{RecvFlags, SendFlags, recv, send};
 
 use super::capacity::{Capacity, SUBSCRIPTIONS_MAX};
 use crate::base::paths::ignore_disconnect;
@@ -187,6 +188,11 @@ impl<'a> Caller<'a> {
         None
     }
 
+    /// Returns whether the client can no longer read a reply. It still can if it has closed only its sending side.
+    pub(crate) fn has_hung_up(&self) -> bool {
+        send(&self.stream, &[], SendFlags::DONTWAIT) == Err(Errno::PIPE)
+    }
+
     /// Returns whether the client is still connected, without consuming any pending request.
     pub(crate) fn is_connected(&self) -> bool {
         let peeked = recv(&self.stream, &mut [0], RecvFlags::PEEK | RecvFlags::DONTWAIT);
@@ -210,6 +216,28 @@ impl Subscription<'_> {
                 Err(RecvError::Timeout) if self.caller.is_connected() => {}
                 Err(RecvError::Timeout) => return Err(DISCONNECTED_MESSAGE.into()),
                 Err(RecvError::Ended) => return Ok(None),
+            }
+        }
+    }
+
+    /// Waits for the next update of a watch. Returns `None` once the node has stopped, and fails if the caller is
+    /// gone.
+    pub(crate) fn next_update<F: Follows>(
+        &self,
+        watch: &mut Follow<F>,
+        bruit: &Bruit,
+    ) -> Result<Option<F::Update>, Refusal> {
+        loop {
+            self.refuse_requests()?;
+            if let Some(update) = watch.next_within(LIVENESS_CHECK_INTERVAL) {
+                return Ok(Some(update));
+            }
+
+            if bruit.stopped_within(Duration::ZERO).is_some() {
+                return Ok(watch.next_within(Duration::ZERO));
+            }
+            if !self.caller.is_connected() {
+                return Err(DISCONNECTED_MESSAGE.into());
             }
         }
     }

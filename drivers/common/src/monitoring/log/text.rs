@@ -376,6 +376,10 @@ fn data_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<St
              delete it again",
             quoted(key)
         ),
+        Notice::MapNotHandedOver => {
+            "no other member has confirmed the last writes to this member's map; readers may keep an earlier version"
+                .to_owned()
+        }
         Notice::KvNotHandedOver { keys } => format!(
             "no other member is known to have all {keys} KV keys, and this member does not persist them; \
              unreplicated values are lost"
@@ -398,7 +402,7 @@ pub const fn left(acknowledged: bool, alone: bool) -> &'static str {
     match (acknowledged, alone) {
         (_, true) => "there was no other member to notify",
         (true, false) => "acknowledged by the other members",
-        (false, false) => "too few members acknowledged it in time",
+        (false, false) => "too few members acknowledged it, or the last writes to the member map, in time",
     }
 }
 

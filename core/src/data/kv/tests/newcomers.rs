@@ -1,0 +1,45 @@
+//! New members that reach each other before they reach the cluster (rule D12).
+
+use super::*;
+
+/// Starts new members with all addresses as seeds, and returns whether one was ever ready without the key.
+fn is_ready_without_key(newcomers: u64, outage_millis: u64, loss_percent: usize) -> bool {
+    let mut lan = lan(3);
+    lan.kv(1, [Write::put("limit", "chosen")]);
+    lan.run(3_000);
+
+    let ids = 4..4 + newcomers;
+    let seeds: Vec<u64> = (1..ids.end).collect();
+    lan.loss = loss_percent;
+    for id in ids.clone() {
+        lan.side.insert(id, 1);
+        lan.start_with_seeds(id, boot(id, SECOND), &config(), &seeds);
+    }
+
+    for elapsed in (0..20_000).step_by(100) {
+        if elapsed == outage_millis {
+            lan.side.clear();
+        }
+        lan.run(100);
+
+        let stores = ids.clone().map(|id| lan.nodes[&id].kv());
+        if stores.filter(|kv| kv.is_complete()).any(|kv| kv.get("limit").is_none()) {
+            return true;
+        }
+    }
+
+    assert!(ids.into_iter().all(|id| lan.nodes[&id].kv().is_complete()));
+    false
+}
+
+#[test]
+fn newcomers_wait_for_their_silent_seeds() {
+    for newcomers in [2, 5, 20] {
+        for (outage_millis, loss_percent) in [(4_000, 0), (8_000, 0), (0, 20), (8_000, 20)] {
+            assert!(
+                !is_ready_without_key(newcomers, outage_millis, loss_percent),
+                "{newcomers} newcomers, an outage of {outage_millis} ms, {loss_percent} % loss"
+            );
+        }
+    }
+}

@@ -1,0 +1,258 @@
+//! The initial sync of the member maps, which a new member needs to be ready (rule D15).
+//!
+//! The maps of a busy cluster never match, so the member asks its partner what it has, and fetches that once.
+//!
+//! ```text
+//! new member ── Want: all known members ─────────► partner
+//!            ── Compare: the open ranges ────────►
+//!     ◄── the versions of its maps, which are then pulled
+//!     ◄── the owners in each range, or its sub-ranges
+//! ```
+//!
+//! The lists of owners reveal lost responses. They omit a map that has changed ever since its first write, which
+//! is why all known members are asked for as well. Every release responds to these messages.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Store, Timer};
+use crate::base::backoff::Backoff;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::membership::swim::Peers;
+use crate::transport::context::Ctx;
+use crate::transport::reconcile::{FRONTIERS, Peer};
+use crate::wire::{
+    self, COMPARE_RANGE_BYTES, Compare, Frontier, KeyRange, RECONCILE_BYTES, Reconcile, SUB_RANGES, Want,
+};
+
+/// The sync ends after this many probe intervals, even if maps are missing.
+const TIMEOUT_PERIODS: u32 = 10;
+
+/// The partner is replaced after this many rounds without a response.
+const UNANSWERED_ROUNDS_MAX: u8 = 3;
+
+/// No range has this fingerprint, so the partner describes each range for which it is sent.
+const UNKNOWN: u64 = 1;
+
+/// The progress of the initial sync.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum InitialSync {
+    /// The sync waits for that of the KV store to find a partner.
+    NotStarted,
+    Running(Box<Checklist>),
+    Done,
+}
+
+/// What remains to be learned and fetched.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Checklist {
+    partner: NodeId,
+    deadline: Time,
+    unanswered_rounds: u8,
+    /// The ranges of owners that the partner has not described.
+    open_ranges: BTreeSet<KeyRange>,
+    /// The owners that the partner has listed, and whose versions it has not sent.
+    listed: BTreeSet<NodeId>,
+    /// The members whose versions have been requested.
+    asked: BTreeSet<NodeId>,
+    /// The first epoch and version that was offered for each map.
+    offered: BTreeMap<NodeId, (u64, u64)>,
+    /// The size of the cluster when `asked` last covered it.
+    asked_at_size: Option<usize>,
+}
+
+fn sub_ranges(range: KeyRange) -> impl Iterator<Item = KeyRange> {
+    (0..).take(SUB_RANGES).map(move |index| range.child(index))
+}
+
+impl Checklist {
+    /// Returns the members whose versions the next round requests.
+    fn take_wanted(&mut self, peers: Peers<'_>) -> Vec<NodeId> {
+        let mut wanted: Vec<NodeId> = self.listed.iter().copied().collect();
+        self.asked_at_size = Some(peers.others());
+
+        // Only the descriptions prove that the partner receives the requests.
+        if self.unanswered_rounds > 0 {
+            self.asked.retain(|id| self.offered.contains_key(id));
+        }
+        wanted.extend(peers.receivers().filter(|id| self.asked.insert(*id) && !self.listed.contains(id)));
+        wanted
+    }
+
+    /// Sends one round. Its descriptions are requested last, so that they also mark the end of the responses.
+    fn send(&mut self, to: Peer, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let wanted = self.take_wanted(peers);
+        if !wanted.is_empty() && self.open_ranges.is_empty() {
+            self.open_ranges.insert(KeyRange::ROOT.child(0));
+        }
+        if !self.open_ranges.is_empty() {
+            self.unanswered_rounds = self.unanswered_rounds.saturating_add(1);
+        }
+
+        let room = cx.config.short_payload_max() - RECONCILE_BYTES;
+        let credit = cx.config.membership.reconcile_credit;
+        for ids in wanted.chunks(room / size_of::<u64>()) {
+            let bytes: Vec<u8> = ids.iter().flat_map(|id| id.0.to_le_bytes()).collect();
+            let mut datagram = cx.short_datagram(to.addr, to.id);
+            datagram.push(&Want::of(FRONTIERS, credit, &bytes).into());
+            datagram.send();
+        }
+
+        let mut parents: Vec<KeyRange> =
+            self.open_ranges.iter().filter_map(|range| Some(range.parent()?.0)).collect();
+        parents.sort_unstable();
+        parents.dedup();
+        for ranges in parents.chunks(room / COMPARE_RANGE_BYTES) {
+            let mut bytes = Vec::new();
+            for range in ranges {
+                wire::put_compare_range(&mut bytes, *range, &[UNKNOWN; SUB_RANGES]);
+            }
+
+            let mut datagram = cx.short_datagram(to.addr, to.id);
+            datagram.push(&Compare::of(FRONTIERS, credit, &bytes).into());
+            datagram.send();
+        }
+    }
+
+    /// Records the sub-ranges or the owners of the open ranges in a message. Returns whether it had any.
+    fn on_description(&mut self, message: &Reconcile<'_>, owners_max: usize) -> bool {
+        let mut has_progress = false;
+
+        match message {
+            Reconcile::Compare(compare) => {
+                for (range, parts) in
+                    compare.ranges().filter(|(range, _)| range.depth() < KeyRange::DEPTH_MAX)
+                {
+                    if self.open_ranges.len() < owners_max && self.open_ranges.remove(&range) {
+                        has_progress = true;
+                        let used = sub_ranges(range).zip(parts).filter(|(_, fingerprint)| *fingerprint != 0);
+                        self.open_ranges.extend(used.map(|(range, _)| range));
+                    }
+                }
+            }
+            Reconcile::Items(items) => {
+                for list in items.ranges() {
+                    if self.listed.len() < owners_max && self.open_ranges.remove(&list.range) {
+                        has_progress = true;
+                        self.listed.extend(
+                            list.iter().map(|(id, _)| id).filter(|id| !self.offered.contains_key(id)),
+                        );
+                    }
+                }
+            }
+            Reconcile::Want(_) | Reconcile::Delta(_) => {}
+        }
+        has_progress
+    }
+}
+
+impl Store {
+    /// Whether this member has the maps that its partner had, or has stopped waiting for them.
+    pub(crate) const fn is_synced(&self) -> bool {
+        matches!(self.initial_sync, InitialSync::Done)
+    }
+
+    /// Repeats the sync, because a member that was alone has been given seeds (rule D16).
+    pub(crate) fn restart_sync(&mut self) {
+        self.initial_sync = InitialSync::NotStarted;
+    }
+
+    /// Starts the sync with this member, or with a random one. Has no effect after the first call.
+    pub(crate) fn start_sync(&mut self, partner: Option<NodeId>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        if !matches!(self.initial_sync, InitialSync::NotStarted) {
+            return;
+        }
+
+        self.initial_sync = InitialSync::Running(Box::new(Checklist {
+            partner: partner.unwrap_or(NodeId::NOBODY),
+            deadline: cx.now + cx.config.membership.probe_interval * TIMEOUT_PERIODS,
+            unanswered_rounds: 0,
+            open_ranges: sub_ranges(KeyRange::ROOT).collect(),
+            listed: BTreeSet::new(),
+            asked: BTreeSet::new(),
+            offered: BTreeMap::new(),
+            asked_at_size: None,
+        }));
+        self.send_sync_round(peers, cx);
+    }
+
+    pub(super) fn send_sync_round(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let InitialSync::Running(checklist) = &mut self.initial_sync else { return };
+
+        let current = peers.receiver(checklist.partner).map(|addr| Peer { id: checklist.partner, addr });
+        let partner = current
+            .filter(|_| checklist.unanswered_rounds < UNANSWERED_ROUNDS_MAX)
+            .or_else(|| peers.random_peer(&mut self.rng, |id| peers.has_data(id)));
+        let Some(partner) = partner.filter(|_| cx.now < checklist.deadline) else { return self.end_sync() };
+
+        let settings = &cx.config.membership;
+        let pause = Backoff::new(settings.reconcile_interval, settings.probe_interval);
+        let due = cx.now + pause.nth(checklist.unanswered_rounds.min(8));
+        self.deadlines.arm(Timer::Sync, due.min(checklist.deadline), cx.now);
+
+        checklist.partner = partner.id;
+        checklist.send(partner, peers, cx);
+    }
+
+    /// Handles a message that describes the partner's maps. Returns false for any other message.
+    pub(super) fn on_description(&mut self, message: &Reconcile<'_>, cx: &Ctx<'_>) -> bool {
+        let InitialSync::Running(checklist) = &mut self.initial_sync else { return false };
+        if !checklist.on_description(message, cx.config.membership.members_max as usize + SUB_RANGES) {
+            return false;
+        }
+
+        checklist.unanswered_rounds = 0;
+        self.deadlines.arm_by(Timer::Sync, cx.now + cx.config.membership.reconcile_interval, cx.now);
+        true
+    }
+
+    /// Records that a member has this version of a map.
+    pub(super) fn on_offered(&mut self, frontier: Frontier, peers: Peers<'_>) {
+        let InitialSync::Running(checklist) = &mut self.initial_sync else { return };
+
+        // The version is requested again if the owner's record has not arrived yet, or is outdated.
+        if peers.store_epoch_of(frontier.owner).is_some_and(|epoch| epoch >= frontier.epoch) {
+            checklist.listed.remove(&frontier.owner);
+            checklist.offered.entry(frontier.owner).or_insert((frontier.epoch, frontier.version));
+        } else if checklist.asked.remove(&frontier.owner) {
+            checklist.asked_at_size = None;
+        }
+    }
+
+    /// Ends the sync if nothing remains. Called at the end of each event.
+    pub(crate) fn try_end_sync(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let InitialSync::Running(checklist) = &self.initial_sync else { return };
+        if !checklist.open_ranges.is_empty() || !peers.knows_cluster() {
+            return;
+        }
+        if checklist.asked_at_size.is_some_and(|size| size < peers.others()) {
+            return self.send_sync_round(peers, cx);
+        }
+
+        // Readers do not need the map of a member that has failed or left, or of a process that was replaced.
+        let is_live = |owner: &NodeId| peers.receiver(*owner).is_some();
+        let is_missing = |(owner, &(epoch, version)): (&NodeId, &(u64, u64))| {
+            let replica = self.maps.get(owner).filter(|replica| replica.map.epoch == epoch);
+            replica.map_or(0, |replica| replica.map.version) < version
+                && is_live(owner)
+                && peers.store_epoch_of(*owner) == Some(epoch)
+        };
+
+        if checklist.asked_at_size.is_some()
+            && !checklist.listed.iter().any(is_live)
+            && !checklist.offered.iter().any(is_missing)
+        {
+            self.end_sync();
+        }
+    }
+
+    fn end_sync(&mut self) {
+        self.initial_sync = InitialSync::Done;
+        self.deadlines.cancel(Timer::Sync);
+        self.must_notify_synced = true;
+    }
+}

@@ -1,0 +1,99 @@
+//! The maps of members that join or leave (rule D15), and the writes that need the disk (rule D7).
+
+use super::*;
+use crate::api::readiness::Readiness;
+
+fn readiness(lan: &Lan, id: u64) -> Readiness {
+    lan.nodes[&id].readiness(lan.now)
+}
+
+/// Returns five members that have completed their initial sync.
+fn synced_lan(config: &Config) -> Lan {
+    let mut lan = Lan::with(5, config);
+    lan.run(13_000);
+    lan
+}
+
+#[test]
+fn joiner_is_ready_only_with_all_maps_even_if_they_never_stop_changing() {
+    for is_busy in [false, true] {
+        let mut lan = synced_lan(&config());
+        for owner in 1..=5 {
+            lan.put(owner, "address", "x");
+        }
+        lan.run(if is_busy { 100 } else { 5_000 });
+
+        lan.start(boot(6, 1), &config());
+        for _ in 0..500 {
+            lan.run(1);
+            if readiness(&lan, 6).is_ready() {
+                break;
+            }
+        }
+
+        assert_eq!(readiness(&lan, 6), Readiness::Ready);
+        assert_eq!(lan.nodes[&6].store().values("address").count(), 5, "busy: {is_busy}");
+    }
+}
+
+#[test]
+fn joiner_waits_for_maps_for_ten_probe_intervals_at_most() {
+    let mut lan = synced_lan(&config());
+    lan.put(1, "address", "x");
+    lan.run(5_000);
+
+    lan.dropped_kinds.push(Kind::Pull);
+    lan.start(boot(6, 1), &config());
+    lan.run(8_000);
+    assert_eq!(readiness(&lan, 6), Readiness::LacksMaps);
+
+    lan.run(1_000);
+    assert_eq!(readiness(&lan, 6), Readiness::Ready);
+}
+
+fn leave_after_writes(dropped_kinds: &[Kind]) -> Lan {
+    let mut config = config();
+    config.store.keep_left = true;
+    let mut lan = synced_lan(&config);
+    lan.dropped_kinds.extend(dropped_kinds);
+
+    for position in 1..=500 {
+        lan.put(5, "position", &position.to_string());
+    }
+    lan.command(5, Command::Leave { within: Duration::from_secs(5) });
+    assert_eq!(lan.refused(5, Command::Write([Write::put("late", "x")].into())), Rejected::Leaving);
+    lan.run(6_000);
+    lan
+}
+
+#[test]
+fn leave_hands_over_the_last_writes() {
+    let lan = leave_after_writes(&[]);
+
+    for reader in 1..=4 {
+        assert_eq!(lan.text(reader, 5, "position").as_deref(), Some("500"));
+    }
+    assert!(!lan.notices.contains(&(5, Notice::MapNotHandedOver)));
+}
+
+#[test]
+fn leave_reports_a_map_that_nobody_has_confirmed() {
+    let lan = leave_after_writes(&[Kind::Frontiers]);
+    assert!(lan.notices.contains(&(5, Notice::MapNotHandedOver)));
+}
+
+#[test]
+fn only_changes_to_values_without_a_ttl_rewrite_the_file() {
+    let mut lan = lan(1);
+    let mut writes_file = |write: Write| {
+        lan.stored.clear();
+        lan.write(1, [write]);
+        lan.run(10_000);
+        lan.stored.iter().any(|(_, slot, ..)| *slot == Slot::Map)
+    };
+    let ttl = Duration::from_secs(5);
+
+    assert!(writes_file(Write::put("address", "x")));
+    assert!(!writes_file(Write::put("ready", "yes").ttl(ttl)));
+    assert!(writes_file(Write::put("address", "y").ttl(ttl)), "a restart must not restore the old value");
+}
