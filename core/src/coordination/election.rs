@@ -16,7 +16,6 @@ mod acceptor;
 mod ballot;
 mod handover;
 mod health;
-mod longer_leases;
 mod proposer;
 mod read;
 mod requests;
@@ -30,6 +29,7 @@ mod term;
 #[cfg(test)]
 mod tests;
 mod voting;
+mod waits;
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -57,7 +57,6 @@ use acceptor::Acceptor;
 use ballot::Ballot;
 use handover::Handovers;
 use health::Health;
-use longer_leases::LongerLeases;
 use proposer::{OPEN_REQUESTS_MAX, Proposer};
 use requests::{FinalRelease, OutgoingRequest};
 use saved::SavedState;
@@ -68,6 +67,7 @@ use succession::Succession;
 use summary::{Inherited, Promises, SummaryPublisher, SummaryStore};
 use term::Term;
 use voting::IncomingRequest;
+use waits::{LeaseSettings, Waits};
 
 pub use crate::api::status::{Leadership, StartupWait, WaitReason};
 pub use read::View;
@@ -168,11 +168,7 @@ pub(crate) struct Election {
     prior_state: PriorState,
     /// Whether this process has neither left nor been copied, so that it can still be a founder (rule E25).
     is_in_first_run: bool,
-    /// Until this time, the votes of the previous process may make this voter refuse the current leader.
-    resumed_votes_until: Time,
-    /// Before this time, another process with this id may have voted under an unknown lease. `None` once this
-    /// voter has granted a lease, because a later increase elsewhere must not stop its renewals.
-    unknown_votes_before: Option<Time>,
+    waits: Waits,
     /// The end of the abstention of which the application was last notified.
     reported_abstention: Time,
     /// Whether this node is about to announce its leave.
@@ -191,7 +187,6 @@ pub(crate) struct Election {
     electorate: Electorate,
     ballot: Ballot,
     stored_lease: StoredLease,
-    longer_leases: LongerLeases,
     health: Health,
     /// The requests that cannot be granted until the promised round is on disk. Only the latest request of
     /// each candidate is kept.
@@ -263,8 +258,8 @@ impl Election {
         let stored_ballot = ballot.written();
         let mut rng = Rng::new(boot.seed, Stream::Election);
         let ticket = rng.next_u64() >> 1;
-        let stored_lease = StoredLease::restore(boot, &config.election)?;
-        let abstains_until = now + stored_lease.abstention(&config.election);
+        let (stored_lease, stored_settings) = StoredLease::restore(boot, &config.election)?;
+        let waits = Waits::new(LeaseSettings::of(&config.election), stored_settings, now);
 
         let slot = boot.restored.iter().find(|(slot, _)| *slot == Slot::Locks);
         let saved = slot.and_then(|(_, bytes)| SavedState::decode(bytes)).filter(|_| config.election.durable);
@@ -280,7 +275,7 @@ impl Election {
             is_confirmed: true,
             handovers: Handovers::default(),
             roll_call: None,
-            acceptor: Acceptor::new(epoch.max(stored_ballot), abstains_until),
+            acceptor: Acceptor::new(epoch.max(stored_ballot), waits.abstention().until),
             proposer: Proposer::new(epoch.max(stored_ballot), ticket),
             ignores_leaves_until: Time::ZERO,
             outgoing: Vec::new(),
@@ -290,8 +285,7 @@ impl Election {
             summary_store: SummaryStore::new(ticket),
             prior_state,
             is_in_first_run: true,
-            resumed_votes_until: Time::ZERO,
-            unknown_votes_before: None,
+            waits,
             reported_abstention: Time::ZERO,
             is_leaving: false,
             release_due: Time::ZERO,
@@ -306,7 +300,6 @@ impl Election {
             electorate: Electorate::default(),
             ballot,
             stored_lease,
-            longer_leases: LongerLeases::default(),
             health: Health::default(),
             awaiting_disk: Vec::new(),
             summary_writes: 0,
@@ -456,7 +449,7 @@ impl Election {
             self.switch_voters(local, peers, cx);
         }
         self.end_lease_of_ended_process(peers, cx);
-        self.observe_leases(local, peers, cx);
+        self.on_voters_seen(local, peers, cx.now);
 
         let other_candidates = self.other_candidates(peers, cx.config);
         let leader = other_candidates.leader.map(|leader| (leader.id, leader.candidacy.leads));

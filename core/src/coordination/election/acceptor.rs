@@ -74,7 +74,7 @@ pub(crate) struct Acceptor {
     /// The leases of all rounds below this number were released or replaced.
     pub(crate) leases_ended_below_round: u64,
     pub(crate) grant: Option<Grant>,
-    /// The voter abstains until this time.
+    /// The voter abstains until this time. It is a copy, which is taken from the waits before each vote.
     pub(crate) abstains_until: Time,
 }
 

@@ -88,8 +88,8 @@ impl View<'_> {
     /// has lasted three leases beyond the voters' waits after a start.
     #[must_use]
     pub fn stall(self, now: Time) -> Option<Duration> {
-        let Election { health, acceptor, .. } = self.election;
-        let stall = health.stall(acceptor.abstains_until, self.config.election.lease, now);
+        let Election { health, waits, .. } = self.election;
+        let stall = health.stall(waits.abstention().until, self.config.election.lease, now);
         stall.filter(|_| self.election.is_voter(self.config))
     }
 

@@ -2,6 +2,7 @@
 //! E25).
 
 use alloc::boxed::Box;
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -9,12 +10,15 @@ use serde::{Deserialize, Serialize};
 use super::Election;
 use super::saved::{Proof, SavedState, SavedVotes};
 use super::summary::Promises;
+use super::waits::{Cause, SeenVoter, Wait};
 use crate::api::action::Notice;
 use crate::api::boot::Boot;
 use crate::api::config::{Config, ElectionMode};
+use crate::api::roster::Roster;
 use crate::api::status::{StartupWait, WaitReason};
 use crate::base::id::Slot;
 use crate::base::time::{Time, nanos};
+use crate::membership::quorum::LocalRoster;
 use crate::membership::swim::Peers;
 use crate::transport::context::Ctx;
 use crate::wire::LockSummary;
@@ -89,7 +93,7 @@ impl Election {
     /// Counts the wall clock and the pause of a saved state from the node's first event, `delay` after its creation.
     pub(crate) fn on_first_event(&mut self, delay: Duration, now: Time) {
         self.wall_clock.anchor(now);
-        self.acceptor.abstains_until = self.acceptor.abstains_until + delay;
+        self.waits.on_first_event(delay);
         self.reports_no_quorum_from = self.reports_no_quorum_from + delay;
 
         if let PriorState::Saved(predecessor) = &mut self.prior_state {
@@ -105,7 +109,7 @@ impl Election {
 
     pub(crate) fn declare_new_cluster(&mut self, now: Time) {
         self.prior_state = PriorState::Empty;
-        self.skip_abstention(now);
+        self.waits.on_past_known(now);
         self.id_ownership = IdOwnership::Continuous;
     }
 
@@ -133,7 +137,7 @@ impl Election {
     /// Skips the start-up waits, because this process is older than every lease and lock of its generation.
     pub(crate) fn on_founded(&mut self, now: Time) {
         self.is_in_first_run = false;
-        self.skip_abstention(now);
+        self.waits.on_past_known(now);
         if self.summary_store.summary().is_empty() {
             self.summary_store.assume(LockSummary::default().encode());
         }
@@ -147,8 +151,7 @@ impl Election {
             IdOwnership::Left(at) => at,
             IdOwnership::Continuous => return,
             IdOwnership::New => {
-                // A disk with a ballot also has its lease, unless a release before 0.1.6 wrote it.
-                self.start_abstention(self.has_ballot(), cx);
+                self.waits.on_started(self.has_ballot(), cx.now);
                 return self.apply_prior_state(cx);
             }
         };
@@ -165,20 +168,26 @@ impl Election {
         self.proposer.observe_round(floor);
 
         if !self.is_sole_voter() || absence > settings.lease * SAVED_SUMMARY_LEASES {
-            // A stand-in may have voted from its own disk, under another lease.
-            self.start_abstention(false, cx);
+            self.waits.on_rejoined(cx.now);
             self.summary_store.reset();
         }
     }
 
-    fn start_abstention(&mut self, knows_former_lease: bool, cx: &Ctx<'_>) {
-        self.unknown_votes_before = (!knows_former_lease).then_some(cx.now);
-        self.acceptor.abstains_until = cx.now + self.stored_lease.abstention(&cx.config.election);
+    /// Passes the leases that the voters advertise to the waits.
+    pub(crate) fn on_voters_seen(&mut self, local: &LocalRoster, peers: Peers<'_>, now: Time) {
+        let seen = |(id, _)| SeenVoter {
+            id,
+            boot: peers.boot_of(id),
+            grant: peers.grant_of(id),
+            has_left: peers.boot_of_left_member(id).is_some(),
+        };
+        let voters: Vec<SeenVoter> = local.roster.iter().flat_map(Roster::voters).map(seen).collect();
+        self.waits.on_voters_seen(&voters, now);
     }
 
-    const fn skip_abstention(&mut self, now: Time) {
-        self.unknown_votes_before = None;
-        self.acceptor.abstains_until = now;
+    /// Returns when the locks have expired that voters with a longer lease may have granted.
+    pub(crate) fn longer_leases_end(&self) -> Time {
+        self.waits.unknown_locks().map_or(Time::ZERO, |wait| wait.until)
     }
 
     pub(crate) fn on_stopped(&mut self, now: Time) {
@@ -237,7 +246,7 @@ impl Election {
         let latest_reading = self.wall_clock.at(cx.now + predecessor.creation_delay);
         if stopped_at >= latest_reading.saturating_sub(valid_for) {
             self.summary_store.assume(predecessor.state.summary);
-            self.skip_abstention(cx.now);
+            self.waits.on_past_known(cx.now);
         }
     }
 
@@ -249,16 +258,14 @@ impl Election {
         let until = cx.now + grant.saturating_sub(pause);
 
         votes.resume(&mut self.acceptor, until);
-        self.skip_abstention(cx.now);
-        self.resumed_votes_until = until;
+        self.waits.on_votes_resumed(until, cx.now);
         self.summary_store.resume(predecessor.state.summary, until, pause.saturating_sub(grant));
     }
 
     /// Whether this node is one of several voters that grant leases, and may still refuse the leader because of
     /// its start (rule E3).
     pub(crate) fn abstains(&self, config: &Config, now: Time) -> bool {
-        let until = self.acceptor.abstains_until.max(self.resumed_votes_until);
-        self.is_voter(config) && !self.is_sole_voter() && now < until
+        self.is_voter(config) && !self.is_sole_voter() && self.waits.may_refuse_leader(now)
     }
 
     /// Returns the wait that this voter's own state shows.
@@ -266,7 +273,7 @@ impl Election {
         if !self.is_voter(config) {
             return None;
         }
-        if now < self.acceptor.abstains_until {
+        if self.waits.abstains(now) {
             return Some(self.abstention(now));
         }
 
@@ -277,16 +284,14 @@ impl Election {
     }
 
     fn abstention(&self, now: Time) -> StartupWait {
-        StartupWait {
-            reason: WaitReason::Abstention,
-            remaining: self.acceptor.abstains_until.since(now),
-            former_lease: self.stored_lease.former.as_ref().map(|former| former.lease),
-        }
+        let Wait { until, cause } = self.waits.abstention();
+        let former_lease = if let Cause::FormerLease(lease) = cause { Some(lease) } else { None };
+        StartupWait { reason: WaitReason::Abstention, remaining: until.since(now), former_lease }
     }
 
     /// Notifies the application of each period in which this voter abstains, and again if its end moves.
     pub(crate) fn report_abstention(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let until = self.acceptor.abstains_until;
+        let until = self.waits.abstention().until;
         if cx.now < until
             && self.reported_abstention != until
             && peers.is_running()
@@ -315,10 +320,7 @@ impl Election {
     /// Whether this voter would save its votes if it left now.
     fn saves_votes(&self, cx: &Ctx<'_>) -> bool {
         // An abstaining voter does not know what its predecessor has granted.
-        cx.trusts_disk()
-            && self.is_voter(cx.config)
-            && self.is_confirmed
-            && cx.now >= self.acceptor.abstains_until
+        cx.trusts_disk() && self.is_voter(cx.config) && self.is_confirmed && !self.waits.abstains(cx.now)
     }
 
     /// Whether a leave now would make locks wait after the next start. That is also so during an election,

@@ -6,6 +6,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Election;
+use super::waits::LeaseSettings;
 use crate::api::boot::Boot;
 use crate::api::config::{ElectionConfig, ElectionMode};
 use crate::api::error::ConfigError;
@@ -16,16 +17,9 @@ use crate::transport::context::{Ctx, SmallSlot};
 use crate::transport::reconcile::Peer;
 use crate::wire::{Reader, TrialVote};
 
-/// How many former leases a voter abstains after a reduction. A lease that it has granted lasts for one, and a lock
-/// of that lease is reserved for four more.
-pub(super) const FORMER_LEASES: u32 = 5;
-
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct StoredLease {
     pub(super) slot: SmallSlot,
-    /// The settings of an earlier process, while their locks may outlast the waits of the current settings. The
-    /// slot keeps them until then, so that another restart waits again.
-    pub(super) former: Option<ElectionConfig>,
     trial: Option<Trial>,
 }
 
@@ -39,25 +33,22 @@ struct Trial {
 }
 
 impl StoredLease {
-    pub(super) fn restore(boot: &Boot, settings: &ElectionConfig) -> Result<Self, ConfigError> {
+    /// Restores the slot, and returns it with the settings under which the directory may have voted.
+    pub(super) fn restore(
+        boot: &Boot,
+        settings: &ElectionConfig,
+    ) -> Result<(Self, Option<LeaseSettings>), ConfigError> {
         let slot = SmallSlot::restore(Slot::Lease, boot);
         let stored = if slot.bytes().is_empty() {
             // Earlier releases store no lease. They have no preset `fast` either, so its lease is probably new.
             let may_have_voted = boot.slot(Slot::Roster).is_some();
-            (may_have_voted && settings.lease == ElectionConfig::FAST_LEASE).then(ElectionConfig::standard)
+            (may_have_voted && settings.lease == ElectionConfig::FAST_LEASE)
+                .then(|| LeaseSettings::of(&ElectionConfig::standard()))
         } else {
             Some(decode(slot.bytes()).ok_or(ConfigError::Restored { slot: Slot::Lease })?)
         };
 
-        let former =
-            stored.filter(|stored| settings.lease < stored.lease || settings.drift_ppm < stored.drift_ppm);
-        Ok(Self { slot, former, trial: None })
-    }
-
-    /// Returns how long this voter abstains after it has taken its id.
-    pub(super) fn abstention(&self, settings: &ElectionConfig) -> Duration {
-        let former = self.former.as_ref().map_or(Duration::ZERO, |former| former.grant() * FORMER_LEASES);
-        former.max(settings.grant())
+        Ok((Self { slot, trial: None }, stored))
     }
 
     /// Whether a restart would know of a vote under these settings.
@@ -74,10 +65,10 @@ impl Election {
             return;
         }
 
-        let abstains = cx.now < self.acceptor.abstains_until;
-        let StoredLease { slot, former, trial } = &mut self.stored_lease;
-        if !abstains || former.is_none() {
-            *former = None;
+        self.waits.on_time_passed(cx.now);
+        let abstains = self.waits.abstains(cx.now);
+        let StoredLease { slot, trial } = &mut self.stored_lease;
+        if !self.waits.has_former_lease() {
             slot.write(&encode(settings), cx);
         }
 
@@ -126,11 +117,11 @@ fn encode(settings: &ElectionConfig) -> [u8; 12] {
 }
 
 /// Decodes the slot. Later releases may append fields.
-fn decode(bytes: &[u8]) -> Option<ElectionConfig> {
+fn decode(bytes: &[u8]) -> Option<LeaseSettings> {
     let mut reader = Reader::new(bytes);
     let lease = Duration::from_nanos(reader.u64().ok()?);
     let drift_ppm = reader.u32().ok()?;
 
-    let settings = ElectionConfig { lease, drift_ppm, patience: lease, ..ElectionConfig::standard() };
-    settings.validate(Duration::ZERO).is_ok().then_some(settings)
+    let settings = LeaseSettings { lease, drift_ppm };
+    settings.config().validate(Duration::ZERO).is_ok().then_some(settings)
 }

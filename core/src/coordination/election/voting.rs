@@ -9,7 +9,6 @@ use super::proposer::Stage;
 use super::{Election, ballot};
 use crate::api::config::ElectionMode;
 use crate::base::id::{NodeId, Slot};
-use crate::base::time::Time;
 use crate::membership::swim::{Attempt, Peers};
 use crate::transport::context::Ctx;
 use crate::transport::reconcile::Peer;
@@ -129,20 +128,20 @@ impl Election {
         let IncomingRequest { owner, vote_request, .. } = request;
         let settings = &cx.config.election;
         let times = GrantTimes { term: settings.grant_for(vote_request.term), whole: settings.grant() };
+        self.acceptor.abstains_until = self.waits.abstention().until;
         if self.waits_for_disk(request, times, cx) {
             return true;
         }
 
         let vote = self.acceptor.on_request(owner, vote_request, times, cx.now);
-        let is_accepted = vote.is_some_and(|vote| vote.granted) || cx.now < self.acceptor.abstains_until;
+        let is_accepted = vote.is_some_and(|vote| vote.granted) || self.waits.abstains(cx.now);
         self.summary_store.on_request(owner, vote_request, is_accepted, trailer, cx.now + times.whole);
         self.succession.on_request(owner, vote_request, trailer.summary, &self.summary_store);
         self.repeat_final_release(request, peers, cx);
         let Some(mut vote) = vote else { return false };
 
         if vote_request.step == Step::Propose && vote.granted {
-            self.resumed_votes_until = Time::ZERO;
-            self.unknown_votes_before = None;
+            self.waits.on_lease_granted();
             if request.is_forwarded && !peers.supports(owner.id, Capability::NEW_BOOT_AT_REJOIN) {
                 self.ignores_leaves_until = cx.now + times.whole;
             }
@@ -235,7 +234,7 @@ impl Election {
             && peers.ended_boot(owner.id) == Some(owner.boot)
             && self.acceptor.on_left(owner, cx.now)
         {
-            self.resumed_votes_until = Time::ZERO;
+            self.waits.on_resumed_lease_ended();
             self.defer_until(cx.now, peers, cx);
         }
     }

@@ -13,7 +13,8 @@ use std::vec::Vec;
 use stateright::{Model, Property};
 
 use super::is_safe;
-use crate::coordination::election::stored_lease::FORMER_LEASES;
+
+const FORMER_LEASES: u32 = 5;
 
 /// The two leases, in ticks.
 const LEASES: [u32; 2] = [1, 3];
