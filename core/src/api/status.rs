@@ -21,11 +21,14 @@ pub struct StartupWait {
     /// The former `election.lease`, if this voter abstains because that setting or `election.drift_ppm` was reduced.
     #[serde(default)]
     pub former_lease: Option<Duration>,
+    /// The voter whose present or former lease causes the wait, if that is longer than this member's.
+    #[serde(default)]
+    pub voter: Option<NodeId>,
 }
 
 impl StartupWait {
     pub(crate) const fn new(reason: WaitReason, remaining: Duration) -> Self {
-        Self { reason, remaining, former_lease: None }
+        Self { reason, remaining, former_lease: None, voter: None }
     }
 }
 
@@ -41,6 +44,8 @@ pub enum WaitReason {
     /// This leader holds back the locks and shards that were held before its election, and that no member has
     /// claimed since. It grants all others.
     UnclaimedLocks,
+    /// There is no leader, and another voter has announced that it abstains.
+    AbstainingVoter,
 }
 
 /// The quorum state of a node: whether it sees a majority of the voters.

@@ -71,6 +71,7 @@ use waits::{LeaseSettings, Waits};
 
 pub use crate::api::status::{Leadership, StartupWait, WaitReason};
 pub use read::View;
+pub(crate) use start::USUAL_WAIT_LEASES;
 
 /// A received round number may exceed the highest known round by at most this amount (rule A3).
 const ROUND_JUMP_MAX: u64 = 16 * LOCK_TOKENS;
@@ -169,6 +170,8 @@ pub(crate) struct Election {
     /// Whether this process has neither left nor been copied, so that it can still be a founder (rule E25).
     is_in_first_run: bool,
     waits: Waits,
+    /// Whether each voter that has promised its vote in the current attempt has stated a complete history.
+    are_histories_complete: bool,
     /// The end of the abstention of which the application was last notified.
     reported_abstention: Time,
     /// Whether this node is about to announce its leave.
@@ -258,8 +261,8 @@ impl Election {
         let stored_ballot = ballot.written();
         let mut rng = Rng::new(boot.seed, Stream::Election);
         let ticket = rng.next_u64() >> 1;
-        let (stored_lease, stored_settings) = StoredLease::restore(boot, &config.election)?;
-        let waits = Waits::new(LeaseSettings::of(&config.election), stored_settings, now);
+        let (stored_lease, history) = StoredLease::restore(boot, &config.election, stored_ballot != 0)?;
+        let waits = Waits::new(LeaseSettings::of(&config.election), history, now);
 
         let slot = boot.restored.iter().find(|(slot, _)| *slot == Slot::Locks);
         let saved = slot.and_then(|(_, bytes)| SavedState::decode(bytes)).filter(|_| config.election.durable);
@@ -286,6 +289,7 @@ impl Election {
             prior_state,
             is_in_first_run: true,
             waits,
+            are_histories_complete: false,
             reported_abstention: Time::ZERO,
             is_leaving: false,
             release_due: Time::ZERO,
@@ -316,13 +320,14 @@ impl Election {
     }
 
     /// Reseeds the random number generator.
-    pub(crate) fn on_seed(&mut self, seed: [u8; 32]) {
+    pub(crate) fn on_seed(&mut self, seed: [u8; 32], now: Time) {
         self.rng = Rng::new(seed, Stream::Election);
         // Discard the summary of held locks. A process that resumes from a snapshot may have missed renewals
         // that the original process granted.
         self.summary_store = SummaryStore::new(self.rng.next_u64());
         self.forget_prior_state();
-        self.stored_lease.slot.on_seed();
+        self.stored_lease.on_seed();
+        self.waits.on_history_lost(now);
     }
 
     pub(crate) fn next_wake(&self) -> Option<Time> {
@@ -514,6 +519,8 @@ impl Election {
 
         self.send_delayed_release(peers, cx);
         self.electorate = electorate;
+        self.waits.on_voters_changed([roster.bits().into(), generation.0], cx.now);
+        self.are_histories_complete = false;
         self.awaiting_disk.clear();
         self.proposer.on_new_voters();
         self.reset_summary(cx);

@@ -427,6 +427,9 @@ impl Driver {
         }
         self.waiters.on_notice(&notice, &self.node);
         self.subscribers.query_readers.on_notice(&notice);
+        if let Notice::Lock { name, .. } = &notice {
+            self.wake_lock_users(name);
+        }
 
         match &notice {
             Notice::MapNotHandedOver => self.lifecycle.has_lost_map_writes = true,

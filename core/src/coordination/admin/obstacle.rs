@@ -22,6 +22,8 @@ pub(super) enum StopObstacle {
     NotUp(NodeId),
     OtherRoster(NodeId),
     NoLeader,
+    /// None of the remaining voters stands for election.
+    NoCandidate,
     Leaving,
     NotReady(Readiness),
     /// The registers do not serve, as their report explains.
@@ -51,6 +53,9 @@ impl StopObstacle {
             Self::NotUp(id) => format!("{} is not up", name(id)),
             Self::OtherRoster(id) => format!("{} has not confirmed the same roster", name(id)),
             Self::NoLeader => ELECTION.into(),
+            Self::NoCandidate => {
+                "no remaining voter would stand for election; run `bruit elect` on a voter that has resigned".into()
+            }
             Self::Leaving => "this voter is leaving".into(),
             Self::NotReady(readiness) => readiness.to_string(),
             Self::Registers(problem) => format!("the registers need attention: {problem}"),

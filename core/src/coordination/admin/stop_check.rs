@@ -262,6 +262,12 @@ impl Services<'_> {
         if let Some(&id) = flagged.first().filter(|_| left.saturating_sub(flagged.len()) <= all / 2) {
             return Err(StopObstacle::BadLink(id));
         }
+
+        // Without a name, any voter may stop, so two must stand.
+        let candidates = others.iter().filter(|id| self.election.stands(**id, peers) == Some(true)).count();
+        if roster.leased && candidates <= usize::from(stopped.is_none()) {
+            return Err(StopObstacle::NoCandidate);
+        }
         Ok(others)
     }
 

@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::id::NodeId;
 use crate::base::time::Time;
 
 /// A voter counts as ignored once the leader has not used its votes for this many leases. A few lost votes, or the
@@ -21,6 +22,7 @@ pub(super) struct Health {
     vacant_since: Option<Time>,
     /// The end of the longest wait that another voter has announced.
     announced_until: Time,
+    announced_by: Option<NodeId>,
 }
 
 impl Health {
@@ -47,8 +49,16 @@ impl Health {
         self.vacant_since = is_vacant.then(|| self.vacant_since.unwrap_or(now));
     }
 
-    pub(super) fn on_wait_announced(&mut self, until: Time) {
-        self.announced_until = self.announced_until.max(until);
+    pub(super) fn on_wait_announced(&mut self, voter: NodeId, until: Time) {
+        if until > self.announced_until {
+            self.announced_until = until;
+            self.announced_by = Some(voter);
+        }
+    }
+
+    /// Returns the voter that has announced the longest wait, and its end, while there is no leader.
+    pub(super) fn announced_wait(&self) -> Option<(NodeId, Time)> {
+        self.vacant_since.and(self.announced_by).map(|voter| (voter, self.announced_until))
     }
 
     /// Returns how long there has been no leader, if the announced waits do not explain that.
@@ -70,7 +80,7 @@ mod tests {
         let mut health = Health::default();
 
         health.set_vacant(true, after(0));
-        health.on_wait_announced(after(100));
+        health.on_wait_announced(NodeId(1), after(100));
         assert_eq!(health.stall(Time::ZERO, lease, after(5)), None);
 
         health.set_vacant(false, after(6));

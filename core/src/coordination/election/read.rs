@@ -7,7 +7,7 @@ use crate::api::config::{Config, ElectionMode};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::membership::quorum::QuorumState;
-use crate::membership::swim::Membership;
+use crate::membership::swim::{Membership, Peers};
 
 /// A read-only view of the election, returned by [`Node::election`](crate::Node::election).
 #[derive(Clone, Copy, Debug)]
@@ -20,6 +20,14 @@ pub struct View<'a> {
 }
 
 impl Election {
+    /// Returns whether a member stands for election, or `None` if it does not run.
+    pub(crate) fn stands(&self, id: NodeId, peers: Peers<'_>) -> Option<bool> {
+        if id == self.me {
+            return Some(self.candidacy.stands);
+        }
+        peers.receiver(id).map(|_| peers.candidate(id).is_some_and(|(_, _, candidacy)| candidacy.stands))
+    }
+
     pub(super) fn leadership(
         &self,
         other_candidates: &OtherCandidates,
@@ -82,6 +90,12 @@ impl View<'_> {
         let stands = self.election.candidacy.stands
             && (!uses_leases || self.election.electorate.has(self.election.me));
         stands || self.election.other_candidates(self.membership.peers(), self.config).highest.is_some()
+    }
+
+    /// Returns whether a member runs, but does not stand for election, for example because it has resigned.
+    #[must_use]
+    pub fn has_resigned(self, member: NodeId) -> bool {
+        self.election.stands(member, self.membership.peers()) == Some(false)
     }
 
     /// Returns how long this voter has seen a majority of the voters up, but no leader. Returns `None` until that

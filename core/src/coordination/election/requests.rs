@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::acceptor::{Owner, Vote, VoteRequest};
 use super::proposer::{Progress, Stage};
 use super::summary::{Inherited, SummaryPublisher};
-use super::voting::{IncomingRequest, with_trailer};
+use super::voting::{COMPLETE_HISTORY, IncomingRequest, with_trailer};
 use super::{Election, Timer};
 use crate::base::backoff::Backoff;
 use crate::base::id::NodeId;
@@ -430,6 +430,7 @@ impl Election {
         let stage = self.proposer.stage;
         if matches!(stage, Stage::Prepare(_)) && vote.granted {
             self.promises.add(vote.ticket, sent, trailer);
+            self.are_histories_complete &= vote.wait == COMPLETE_HISTORY;
         } else if matches!(stage, Stage::Propose(_)) && vote.granted {
             self.succession.on_vote(vote.ticket, trailer);
         }

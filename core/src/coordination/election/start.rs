@@ -28,6 +28,9 @@ use crate::wire::LockSummary;
 /// leases for unknown locks to expire.
 const SAVED_SUMMARY_LEASES: u32 = 5;
 
+/// No wait exceeds this many of the local leases, unless a longer lease causes it.
+pub(crate) const USUAL_WAIT_LEASES: u32 = 5;
+
 /// What a voter knows about the leases and locks that existed before it started. The voter uses this state
 /// once, for its first roster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -137,7 +140,9 @@ impl Election {
     /// Skips the start-up waits, because this process is older than every lease and lock of its generation.
     pub(crate) fn on_founded(&mut self, now: Time) {
         self.is_in_first_run = false;
-        self.waits.on_past_known(now);
+        self.waits.on_founded(now);
+        self.schedule.is_first_election = true;
+        self.inputs = None;
         if self.summary_store.summary().is_empty() {
             self.summary_store.assume(LockSummary::default().encode());
         }
@@ -180,14 +185,32 @@ impl Election {
             boot: peers.boot_of(id),
             grant: peers.grant_of(id),
             has_left: peers.boot_of_left_member(id).is_some(),
+            leads: peers.candidate(id).is_some_and(|(_, _, candidacy)| candidacy.leads != 0),
         };
         let voters: Vec<SeenVoter> = local.roster.iter().flat_map(Roster::voters).map(seen).collect();
         self.waits.on_voters_seen(&voters, now);
     }
 
-    /// Returns when the locks have expired that voters with a longer lease may have granted.
+    /// Returns when the locks have expired that voters with a longer lease may have granted. This node must have
+    /// just won the lease.
     pub(crate) fn longer_leases_end(&self) -> Time {
-        self.waits.unknown_locks().map_or(Time::ZERO, |wait| wait.until)
+        self.waits.unknown_locks(self.are_histories_complete).map_or(Time::ZERO, |wait| wait.until)
+    }
+
+    /// Names the voter whose longer lease has extended a leader's wait for unknown locks, if one has.
+    pub(crate) fn explain_lock_wait(&self, wait: StartupWait, config: &Config) -> StartupWait {
+        let is_extended = wait.remaining > config.election.grant() * USUAL_WAIT_LEASES;
+        let cause = self.waits.unknown_locks(false).filter(|_| is_extended).map(|longer| longer.cause);
+        StartupWait { voter: cause.and_then(|cause| cause.voter(self.me)), ..wait }
+    }
+
+    /// Returns the wait of another voter that keeps this one from being elected.
+    pub(crate) fn announced_wait(&self, now: Time) -> Option<StartupWait> {
+        let (voter, until) = self.health.announced_wait()?;
+        Some(StartupWait {
+            voter: Some(voter),
+            ..StartupWait::new(WaitReason::AbstainingVoter, until.since(now))
+        })
     }
 
     pub(crate) fn on_stopped(&mut self, now: Time) {
@@ -280,13 +303,23 @@ impl Election {
         // The summary is current only while a leader renews it.
         self.acceptor.granted_until(now)?;
         let leases = LockSummary::decode(self.summary_store.summary())?.saturated_leases()?;
-        Some(StartupWait::new(WaitReason::UnknownLocks, config.election.grant() * leases.into()))
+
+        // It cannot express a wait for a longer lease, but this voter has seen what the leader has.
+        let longer =
+            self.waits.unknown_locks(self.waits.has_complete_history()).map(|wait| wait.until.since(now));
+        let remaining = longer.unwrap_or_default().max(config.election.grant() * leases.into());
+        Some(self.explain_lock_wait(StartupWait::new(WaitReason::UnknownLocks, remaining), config))
     }
 
     fn abstention(&self, now: Time) -> StartupWait {
         let Wait { until, cause } = self.waits.abstention();
         let former_lease = if let Cause::FormerLease(lease) = cause { Some(lease) } else { None };
-        StartupWait { reason: WaitReason::Abstention, remaining: until.since(now), former_lease }
+        StartupWait {
+            reason: WaitReason::Abstention,
+            remaining: until.since(now),
+            former_lease,
+            voter: cause.voter(self.me),
+        }
     }
 
     /// Notifies the application of each period in which this voter abstains, and again if its end moves.

@@ -1,12 +1,13 @@
-//! The contents of `lease.slot`: the lease under which this member votes (rule E3). A trial vote is a write of the
-//! same slot, because that tests the disk and promises nothing (rule E32).
+//! The contents of `lease.slot`: the lease under which this member has voted, and whether its history is complete
+//! (rule E3). A trial vote is a write of the same slot, because that tests the disk and promises nothing (rule E32).
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::Election;
-use super::waits::LeaseSettings;
+use super::waits::{History, LeaseSettings};
 use crate::api::boot::Boot;
 use crate::api::config::{ElectionConfig, ElectionMode};
 use crate::api::error::ConfigError;
@@ -15,11 +16,18 @@ use crate::base::time::nanos;
 use crate::membership::swim::{Attempt, Peers};
 use crate::transport::context::{Ctx, SmallSlot};
 use crate::transport::reconcile::Peer;
-use crate::wire::{Reader, TrialVote};
+use crate::wire::{Put as _, Reader, TrialVote};
+
+/// The length of the slot in 0.1.6 and 0.1.7, which wrote it at each start.
+const SETTINGS_BYTES: usize = 12;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct StoredLease {
     pub(super) slot: SmallSlot,
+    /// The content of the latest write, unless the slot must be written again.
+    written: Option<History>,
+    /// The settings in the slot, and the serial number of the first write that had them.
+    settings: Option<(LeaseSettings, u64)>,
     trial: Option<Trial>,
 }
 
@@ -33,32 +41,72 @@ struct Trial {
 }
 
 impl StoredLease {
-    /// Restores the slot, and returns it with the settings under which the directory may have voted.
+    /// Restores the slot, and returns it with the history of the directory.
     pub(super) fn restore(
         boot: &Boot,
         settings: &ElectionConfig,
-    ) -> Result<(Self, Option<LeaseSettings>), ConfigError> {
+        has_ballot: bool,
+    ) -> Result<(Self, History), ConfigError> {
         let slot = SmallSlot::restore(Slot::Lease, boot);
-        let stored = if slot.bytes().is_empty() {
-            // Earlier releases store no lease. They have no preset `fast` either, so its lease is probably new.
-            let may_have_voted = boot.slot(Slot::Roster).is_some();
-            (may_have_voted && settings.lease == ElectionConfig::FAST_LEASE)
-                .then(|| LeaseSettings::of(&ElectionConfig::standard()))
-        } else {
-            Some(decode(slot.bytes()).ok_or(ConfigError::Restored { slot: Slot::Lease })?)
+        let stored = match slot.bytes() {
+            [] => None,
+            bytes => Some(decode(bytes).ok_or(ConfigError::Restored { slot: Slot::Lease })?),
         };
 
-        Ok((Self { slot, trial: None }, stored))
+        // Earlier releases do not record whether they have voted, but a durable voter stores a ballot first.
+        let is_from_earlier_release = slot.bytes().len() <= SETTINGS_BYTES;
+        let voted_under = match stored {
+            _ if is_from_earlier_release && settings.durable && !has_ballot => LeaseSettings::UNUSED,
+            Some(stored) => stored.voted_under,
+            None if boot.slot(Slot::Roster).is_none() => LeaseSettings::UNUSED,
+            // Releases without the slot have no preset `fast` either, so its lease is probably new.
+            None if settings.lease == ElectionConfig::FAST_LEASE => {
+                LeaseSettings::of(&ElectionConfig::standard())
+            }
+            None => LeaseSettings::of(settings),
+        };
+
+        let complete_for = stored.and_then(|stored| stored.complete_for).filter(|_| settings.durable);
+        let settings = stored.map(|stored| (stored.voted_under, 0));
+        Ok((Self { slot, written: None, settings, trial: None }, History { voted_under, complete_for }))
     }
 
-    /// Whether a restart would know of a vote under these settings.
+    /// Whether a restart would know of a vote under these settings. A vote does not wait for a later write, which
+    /// only completes the history.
     pub(super) fn covers(&self, settings: &ElectionConfig) -> bool {
-        !self.slot.is_pending() && self.slot.bytes() == encode(settings)
+        self.settings.is_some_and(|(stored, serial)| {
+            stored == LeaseSettings::of(settings)
+                && (!self.slot.is_pending() || self.slot.has_written(serial))
+        })
+    }
+
+    /// Repeats the write in flight, because a process that resumes from a snapshot gets no confirmation of it.
+    pub(super) fn on_seed(&mut self) {
+        self.slot.on_seed();
+        self.written = None;
+    }
+
+    fn write(&mut self, history: History, cx: &mut Ctx<'_>) {
+        if self.written.replace(history) == Some(history) {
+            return;
+        }
+
+        self.slot.write(&encode(history), cx);
+        if self.settings.is_none_or(|(stored, _)| stored != history.voted_under) {
+            self.settings = Some((history.voted_under, self.slot.serial()));
+        }
     }
 }
 
 impl Election {
-    /// Stores the lease as soon as no former one matters, and casts a trial vote that has waited for this.
+    /// Starts to store the lease, because this voter is about to vote under it. A lease that is only configured is
+    /// never stored, so a mistake in it costs no wait after its correction.
+    pub(super) fn store_lease_for_vote(&mut self, cx: &mut Ctx<'_>) {
+        self.waits.before_vote();
+        self.stored_lease.write(self.waits.history(), cx);
+    }
+
+    /// Stores a change of the history, and casts a trial vote that has waited for the disk.
     pub(crate) fn store_lease(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let settings = &cx.config.election;
         if settings.mode != ElectionMode::Lease || !peers.is_running() {
@@ -66,14 +114,15 @@ impl Election {
         }
 
         self.waits.on_time_passed(cx.now);
-        let abstains = self.waits.abstains(cx.now);
-        let StoredLease { slot, trial } = &mut self.stored_lease;
-        if !self.waits.has_former_lease() {
-            slot.write(&encode(settings), cx);
+        let has_trial = self.stored_lease.trial.is_some_and(|trial| !trial.is_answered);
+        if !has_trial || self.waits.abstains(cx.now) {
+            return self.stored_lease.write(self.waits.history(), cx);
         }
 
+        self.store_lease_for_vote(cx);
+        let StoredLease { slot, trial, .. } = &mut self.stored_lease;
         let awaits_disk = settings.durable && slot.is_pending();
-        if let Some(trial) = trial.as_mut().filter(|trial| !trial.is_answered && !abstains && !awaits_disk)
+        if let Some(trial) = trial.as_mut().filter(|_| !awaits_disk)
             && let Some(addr) = peers.live_addr(trial.leader)
         {
             trial.is_answered = true;
@@ -102,6 +151,7 @@ impl Election {
         let is_repeated = self.stored_lease.trial.is_some_and(|trial| trial.ticket == ticket);
         if !is_repeated && cx.config.election.durable {
             self.stored_lease.slot.require_write();
+            self.stored_lease.written = None;
         }
         self.stored_lease.trial =
             Some(Trial { leader, ticket, is_answered: false, is_forwarded: is_repeated });
@@ -109,19 +159,20 @@ impl Election {
     }
 }
 
-fn encode(settings: &ElectionConfig) -> [u8; 12] {
-    let mut bytes = [0; 12];
-    bytes[..8].copy_from_slice(&nanos(settings.lease).to_le_bytes());
-    bytes[8..].copy_from_slice(&settings.drift_ppm.to_le_bytes());
+fn encode(History { voted_under, complete_for }: History) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    bytes.put_u64(nanos(voted_under.lease));
+    bytes.put(&voted_under.drift_ppm.to_le_bytes());
+    bytes.put_u64s(complete_for.unwrap_or_default());
     bytes
 }
 
-/// Decodes the slot. Later releases may append fields.
-fn decode(bytes: &[u8]) -> Option<LeaseSettings> {
+/// Decodes the slot. Earlier releases store only the settings, and later ones may append fields.
+fn decode(bytes: &[u8]) -> Option<History> {
     let mut reader = Reader::new(bytes);
-    let lease = Duration::from_nanos(reader.u64().ok()?);
-    let drift_ppm = reader.u32().ok()?;
+    let voted_under =
+        LeaseSettings { lease: Duration::from_nanos(reader.u64().ok()?), drift_ppm: reader.u32().ok()? };
+    let complete_for = reader.u64s().ok().filter(|voters| *voters != [0; 2]);
 
-    let settings = LeaseSettings { lease, drift_ppm };
-    settings.config().validate(Duration::ZERO).is_ok().then_some(settings)
+    voted_under.config().validate(Duration::ZERO).is_ok().then_some(History { voted_under, complete_for })
 }

@@ -13,11 +13,14 @@ use crate::membership::swim::{Attempt, Peers};
 use crate::transport::context::Ctx;
 use crate::transport::reconcile::Peer;
 use crate::wire::{
-    Capability, Election as ElectionMessage, LeaseAsk, LeaseTrailer, LeaseVote, Message, Step,
+    Capability, Election as ElectionMessage, LeaseAsk, LeaseTrailer, LeaseVote, LockSummary, Message, Step,
 };
 
 /// Only a voter that outwaits a longer lease refuses for longer than this penalty of a crashed leader.
 const USUAL_WAIT_GRANTS_MAX: u32 = 2;
+
+/// A granted vote has no wait. On a Prepare, this one states instead that the voter's history is complete (rule E3).
+pub(super) const COMPLETE_HISTORY: Duration = Duration::from_millis(1);
 
 /// A request that this voter has received.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -62,7 +65,7 @@ impl Election {
             {
                 let wait = Duration::from_millis(wait.into());
                 if wait > settings.grant() * USUAL_WAIT_GRANTS_MAX {
-                    self.health.on_wait_announced(cx.now + wait);
+                    self.health.on_wait_announced(from.id, cx.now + wait);
                 }
 
                 let wait = wait.min(settings.grant());
@@ -140,11 +143,14 @@ impl Election {
         self.repeat_final_release(request, peers, cx);
         let Some(mut vote) = vote else { return false };
 
-        if vote_request.step == Step::Propose && vote.granted {
-            self.waits.on_lease_granted();
-            if request.is_forwarded && !peers.supports(owner.id, Capability::NEW_BOOT_AT_REJOIN) {
-                self.ignores_leaves_until = cx.now + times.whole;
+        if vote_request.step == Step::Prepare && vote.granted {
+            self.store_lease_for_vote(cx);
+            if settings.durable && self.waits.has_complete_history() {
+                vote.wait = COMPLETE_HISTORY;
             }
+        }
+        if vote_request.step == Step::Propose && vote.granted {
+            self.on_lease_granted(request, times, peers, cx);
         }
         if vote_request.step == Step::PreVote && owner.id != self.me {
             vote.wait = vote.wait.max(self.schedule.penalty(owner, settings.lease, cx.now));
@@ -153,6 +159,29 @@ impl Election {
 
         self.respond(request, vote, peers, cx);
         vote.granted
+    }
+
+    fn on_lease_granted(
+        &mut self,
+        request: IncomingRequest,
+        times: GrantTimes,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        self.store_lease_for_vote(cx);
+        self.waits.on_lease_granted();
+        if request.is_forwarded && !peers.supports(request.owner.id, Capability::NEW_BOOT_AT_REJOIN) {
+            self.ignores_leaves_until = cx.now + times.whole;
+        }
+
+        // A leader that still waits for unknown locks saturates its summary.
+        if cx.config.election.durable
+            && self.waits.may_complete_history(cx.now)
+            && LockSummary::decode(self.summary_store.summary())
+                .is_some_and(|held| held.saturated_leases().is_none())
+        {
+            self.waits.on_locks_known(cx.now);
+        }
     }
 
     /// Holds a request back if granting it needs a promise or a lease that is not on the disk yet (rules E3 and E5).
@@ -180,6 +209,12 @@ impl Election {
         }
 
         if would_grant {
+            self.store_lease_for_vote(cx);
+
+            // A loop without the slot confirms no write of it, and the request has nothing to wait for.
+            if self.ballot.covers(vote_request.round) && self.stored_lease.covers(settings) {
+                return false;
+            }
             self.awaiting_disk.retain(|earlier| earlier.owner.id != owner.id);
             self.awaiting_disk.push(request);
         }

@@ -229,6 +229,7 @@ impl Membership {
         self.members.arm_heal(cx);
         self.start_hints(cx);
         self.contact_seeds(cx);
+        self.repeat_joins_soon(cx);
     }
 
     pub(crate) fn add_peer(&mut self, addr: SocketAddr, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {

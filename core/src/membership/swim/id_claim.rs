@@ -205,6 +205,7 @@ impl Membership {
         self.start_discovery(cx);
         cx.link.set_incarnation(Incarnation::NONE);
         self.id_claim.waiting = Some(Waiting::new(cx.now));
+        self.repeat_joins_soon(cx);
         self.advance_id_wait(None, cx);
     }
 

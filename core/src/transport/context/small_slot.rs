@@ -84,6 +84,11 @@ impl SmallSlot {
         self.serial
     }
 
+    /// Returns the serial number of the latest write.
+    pub(crate) const fn serial(&self) -> u64 {
+        self.serial
+    }
+
     pub(crate) const fn has_written(&self, serial: u64) -> bool {
         serial <= self.confirmed_serial
     }

@@ -61,6 +61,9 @@ struct NodeView {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     on_probation: bool,
     voter: bool,
+    /// Whether the node is a voter that does not stand for election.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    resigned: bool,
     domain: String,
     active: bool,
 }
@@ -69,6 +72,7 @@ impl StatusView {
     pub(crate) fn of(node: &Node, now: Time) -> Self {
         let quorum = node.quorum();
         let is_active = |domain: &str| quorum.roster().is_some_and(|roster| roster.is_active(domain));
+        let has_leases = quorum.roster().is_some_and(|roster| roster.leased);
         let nodes = quorum.nodes().map(|listed| NodeView {
             name: listed.seat.name.clone(),
             id: listed.id.to_string(),
@@ -76,6 +80,7 @@ impl StatusView {
             left: has_left(node, listed.id),
             on_probation: listed.status != NodeStatus::Up && node.probation(listed.id).is_some(),
             voter: listed.seat.voter,
+            resigned: has_leases && listed.seat.voter && node.election().has_resigned(listed.id),
             domain: listed.seat.domain.clone(),
             active: is_active(&listed.seat.domain),
         });
@@ -137,6 +142,7 @@ impl StatusView {
                 let status = match (node.left, node.on_probation) {
                     (true, _) => "left".to_owned(),
                     (false, true) => ON_PROBATION.to_owned(),
+                    (false, false) if node.resigned => format!("{} (resigned)", node.status),
                     (false, false) => node.status.to_string(),
                 };
                 [harmless(&node.name), status, vote.to_owned(), harmless(&node.domain) + domain]

@@ -41,6 +41,8 @@ pub enum Topic {
     Cancellation(RequestId),
     /// The keys with this prefix.
     Keys(KeySpace, String),
+    /// The turn of one local user of a lock.
+    LockUser(u64),
 }
 
 /// A store whose keys can be watched.
@@ -195,7 +197,6 @@ impl Waiters {
                 self.wake(&Topic::Kv);
                 self.wake_watchers(KeySpace::Kv, node);
             }
-            Notice::Lock { name, .. } => self.wake(&Topic::Lock(name.to_string())),
             Notice::Shards { set, .. } => self.wake(&Topic::Shards(set.to_string())),
             Notice::Shard { set, shard, .. } => {
                 self.wake(&Topic::Shard(set.to_string(), *shard));

@@ -48,6 +48,8 @@ pub(super) struct LockUsers {
     /// The queue of local users (lock handles) for each lock name. The member requests the lock on behalf of
     /// the first user in the queue.
     queues: BTreeMap<String, VecDeque<User>>,
+    /// The numbers of the users in all queues.
+    queued: BTreeSet<u64>,
     /// For each lost lock, the end of the grace period in which its former holder must stop its work.
     stopping: BTreeMap<String, Time>,
     last_user: u64,
@@ -108,6 +110,7 @@ impl Driver {
             self.request_lock(name, user.terms, out)?;
         }
         self.lock_users.queues.entry(name.to_owned()).or_default().push_back(user);
+        self.lock_users.queued.insert(user.number);
         Ok(())
     }
 
@@ -117,7 +120,10 @@ impl Driver {
             && !self.lock_users.stopping.contains_key(name);
         let Some(queue) = self.lock_users.queues.get_mut(name) else { return };
         let first = queue.front().copied().filter(|first| first.number == user);
-        queue.retain(|other| other.number != user);
+        if let Some(index) = queue.iter().position(|other| other.number == user) {
+            queue.remove(index);
+            self.lock_users.queued.remove(&user);
+        }
 
         let next = queue.front().copied();
         if next.is_none() {
@@ -135,7 +141,17 @@ impl Driver {
         {
             self.unlock(name, out);
         }
+
+        self.waiters.wake(&Topic::LockUser(user));
+        self.wake_lock_users(name);
+    }
+
+    /// Wakes the callers for which a change of the lock matters. The users behind the first one keep waiting.
+    pub(super) fn wake_lock_users(&self, name: &str) {
         self.waiters.wake(&Topic::Lock(name.to_owned()));
+        if let Some(first) = self.first_user(name) {
+            self.waiters.wake(&Topic::LockUser(first.number));
+        }
     }
 
     /// Sends the releases that still wait for the leader's confirmation of their lock. Call this before
@@ -158,7 +174,7 @@ impl Driver {
 
     /// Returns whether this user holds the lock, waits for it, or keeps it reserved after a loss.
     pub(crate) fn is_lock_user(&self, name: &str, user: u64) -> bool {
-        self.lock_users.queues.get(name).is_some_and(|queue| queue.iter().any(|queued| queued.number == user))
+        self.lock_users.queues.contains_key(name) && self.lock_users.queued.contains(&user)
     }
 
     /// Queues a user for the lock again [if necessary](Self::needs_lock_request). The user must have stopped
@@ -210,7 +226,7 @@ impl Driver {
         if let Some(first) = self.lock_users.queues.get_mut(name).and_then(VecDeque::front_mut) {
             first.is_abandoned = true;
         }
-        self.waiters.wake(&Topic::Lock(name.to_owned()));
+        self.wake_lock_users(name);
     }
 
     /// Abandons the lock of a singleton, and withdraws its requests.

@@ -99,8 +99,8 @@ impl<W: WakeUp> LockUse<W> {
 
     /// Returns the topic of this lock's changes.
     #[must_use]
-    pub fn topic(&self) -> Topic {
-        Topic::Lock(self.name.clone())
+    pub const fn topic(&self) -> Topic {
+        Topic::LockUser(self.user)
     }
 
     /// Returns why a wait has ended without the lock.

@@ -88,6 +88,8 @@ pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Ve
         unseen_voters(node, now),
         roster_without_leases(node),
         other_leases(node),
+        long_wait(node, now).map(|text| HealthWarning::new(WarningId::LongWait, text)),
+        shards_without_voters(node, now, voter_names),
         diskless_voter(node),
         stuck_shards(node, now),
     ];
@@ -372,10 +374,53 @@ fn diskless_voter(node: &Node) -> Option<HealthWarning> {
     })
 }
 
+/// Describes a wait that a voter's longer lease causes, and what an operator can safely do about it.
+#[must_use]
+pub fn long_wait(node: &Node, now: Time) -> Option<String> {
+    let wait = node.long_wait(now)?;
+    let time = span(wait.remaining);
+    let voter = wait.voter.map_or_else(|| "another voter".to_owned(), |id| node_label(node, id));
+
+    Some(match (wait.reason, wait.former_lease) {
+        (WaitReason::Abstention, Some(former)) => format!(
+            "long wait: {voter} abstains for another {time}, because it has voted under a lease of {}, whose locks may \
+             still be held; only waiting is safe, so stop no other voter meanwhile",
+            span(former)
+        ),
+        (WaitReason::Abstention, None) => format!(
+            "long wait: this voter abstains for another {time}, because {voter} has a longer lease; if that is a \
+             mistake, restart {voter} with the right value, which ends the wait"
+        ),
+        (WaitReason::AbstainingVoter, _) => format!(
+            "long wait: there is no leader, and {voter} abstains for another {time}; start the voters that are down, or \
+             run `bruit health` on {voter} for the cause"
+        ),
+        _ => format!(
+            "long wait: no new locks or shards for up to {time}, because {voter} has or had a longer lease, whose locks \
+             may still be held; only waiting is safe. If it still has that lease, correct it, or the next election waits \
+             again"
+        ),
+    })
+}
+
+/// Returns a warning if a shard set is open, although nothing will ever grant its shards.
+fn shards_without_voters(node: &Node, now: Time, voter_names: &[String]) -> Option<HealthWarning> {
+    let expects_voters = !voter_names.is_empty()
+        || node.quorum().roster().is_some()
+        || node.config().election.mode == ElectionMode::Lease;
+
+    (!expects_voters && node.readiness(now).is_ready() && node.open_shards().next().is_some()).then(|| {
+        let text = "shards need voters: a shard set is open, but the cluster has no voters, so no member gets a shard; \
+                    give all members the same BRUIT_VOTERS, and voters with a lasting state directory also \
+                    BRUIT_PERSISTENT_VOTERS";
+        HealthWarning::new(WarningId::ShardsWithoutVoters, text.to_owned())
+    })
+}
+
 /// Returns the setting that would avoid a wait, as a suffix for its description. It is empty if this member has it.
 #[must_use]
 pub fn wait_remedy(node: &Node, wait: StartupWait) -> &'static str {
-    let is_avoidable = wait.former_lease.is_none() && wait.reason != WaitReason::UnclaimedLocks;
+    let is_avoidable = wait.voter.is_none() && wait.reason != WaitReason::UnclaimedLocks;
     let settings = node.extended_config();
 
     // The switch does not trust a disk that the registers distrust.

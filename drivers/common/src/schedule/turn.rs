@@ -58,7 +58,12 @@ impl<'a, H: Holder> Turn<'a, H> {
     async fn claim_next(&self) -> TurnResult<Option<Record>> {
         let mut has_warned = false;
         while self.holder.is_held() && !self.holder.should_yield() {
-            let bytes = self.repeat(|| self.holder.read(&self.key)).await?;
+            // Over a bad link, the read can fail for longer than a run lasts.
+            let read = || async {
+                let result = self.holder.read(&self.key).await;
+                if self.holder.should_yield() { Ok(None) } else { result.map(Some) }
+            };
+            let Some(bytes) = self.repeat(read).await? else { break };
             let stored = bytes.as_deref().map(Record::decode).transpose()?;
             if !has_warned && stored.as_ref().is_some_and(|record| has_other_zone_data(self.schedule, record))
             {

@@ -27,8 +27,7 @@ pub(crate) struct RegisterProgress {
     needs_operator: bool,
     last_commit: Time,
     next_sample: Time,
-    /// Whether the current command has a timeout of its own, and the open requests that have one. Such a
-    /// timeout can be shorter than a round trip.
+    /// Whether the current command has a timeout that is too short for a round, and the open requests that have one.
     is_submitting_impatient: bool,
     impatient: Vec<(Index, RequestId)>,
 }
@@ -134,8 +133,11 @@ impl Check<CheckContext<'_>> for RegisterProgress {
                 }
                 self.needs_operator = needs_operator(state);
             }
-            Happening::Command { command: Command::RegisterWithin { .. }, .. } => {
-                self.is_submitting_impatient = true
+            Happening::Command { node, command: Command::RegisterWithin { within, .. } } => {
+                // A round may also wait for the disks, and for the earlier writes to its key.
+                let delays = cx.world.delays.worst_since(cx.at - request_timeout(node, cx));
+                let round = (delays.round_trip + delays.write) * ROUND_TRIPS_MIN;
+                self.is_submitting_impatient = *within < round || cx.nodes.loss_ppm() > 0;
             }
             Happening::Answered { node, answer } => {
                 if core::mem::take(&mut self.is_submitting_impatient)

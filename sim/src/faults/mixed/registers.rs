@@ -83,6 +83,10 @@ impl Builder {
             let request = RegisterRequest::put("impatient", number.to_string());
             let within = Duration::from_millis(1 << self.number(0, 10));
             self.act(at, Op::Command { node, command: Command::RegisterWithin { request, within } });
+
+            // This read must settle the write, even if that has ended as unknown (check CR1).
+            let read = Command::Register(RegisterRequest::get("impatient"));
+            self.act(at + within + Duration::from_millis(1), Op::Command { node, command: read });
         }
     }
 

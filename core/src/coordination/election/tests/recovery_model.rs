@@ -1,7 +1,7 @@
 //! Exhaustive checks of the rules for the waits after a start (rules E3, E25 and E28).
 //!
-//! The models are abstract, because the rules concern disks, files and kernels. Each must be safe as specified,
-//! and unsafe with any one of its flaws.
+//! The model of lease changes runs the real waits. The others are abstract, because their rules concern disks, files
+//! and kernels. Each must be safe as specified, and unsafe with any one of its flaws.
 
 mod lease_change;
 mod successor;
@@ -23,5 +23,8 @@ where
     let name = std::format!("{model:?}");
     let checker = model.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     std::eprintln!("{name}: {} states", checker.unique_state_count());
+    for (property, path) in checker.discoveries() {
+        std::eprintln!("  not always \"{property}\": {:?}", path.into_actions());
+    }
     checker.discoveries().is_empty()
 }

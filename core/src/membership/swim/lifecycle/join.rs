@@ -39,6 +39,9 @@ use crate::wire::{
 /// may be going to an unreachable address.
 const TRIES_WITH_ADDRESS: u32 = 3;
 
+/// An unanswered Join is first repeated after this fraction of `join_interval`.
+const FIRST_REPEAT_DIVISOR: u32 = 16;
+
 /// Marks the cookie for the source of an introduction. Unlike that of a Join, its port is never temporary.
 const MAIN_PORT_MASK: u64 = 0x6d61_696e_706f_7274;
 
@@ -112,6 +115,43 @@ impl Membership {
         }
         if !self.join_targets.has_no_target_except(self.members.local.addr) {
             self.members.deadlines.arm(Timer::Join, cx.now + cx.config.membership.join_interval, cx.now);
+        }
+    }
+
+    /// Schedules the quick repetitions of the Joins that are about to be sent.
+    pub(in crate::membership::swim) fn repeat_joins_soon(&mut self, cx: &Ctx<'_>) {
+        self.join_targets.repeat_delay = cx.config.membership.join_interval / FIRST_REPEAT_DIVISOR;
+        if !self.join_targets.has_no_target_except(self.members.local.addr) {
+            self.members.deadlines.arm(Timer::JoinRepeat, cx.now + self.join_targets.repeat_delay, cx.now);
+        }
+    }
+
+    /// Repeats the unanswered Joins, with pauses that double until the regular retries take over.
+    ///
+    /// Members that start together miss each other's first Joins. A repetition does not count as a try, because
+    /// the response may only be slow.
+    pub(in crate::membership::swim) fn repeat_joins(&mut self, cx: &mut Ctx<'_>) {
+        let is_waiting = self.members.phase == Phase::Waiting;
+        let is_joining = is_waiting || self.members.phase == Phase::Running && !self.join_targets.joined;
+        let is_unanswered = |target: &JoinTarget| {
+            (target.awaits_join_echo || target.awaits_answer && !is_waiting)
+                && !target.uses_new_port
+                && !is_multicast_or_broadcast(target.addr.ip())
+        };
+
+        let unanswered: Vec<_> = self
+            .join_targets
+            .others(self.members.local.addr)
+            .filter(|target| is_joining && is_unanswered(target))
+            .collect();
+        for target in &unanswered {
+            self.write_join(target.addr, if is_waiting { 0 } else { target.cookie }, cx);
+        }
+
+        self.join_targets.repeat_delay *= 2;
+        let delay = self.join_targets.repeat_delay;
+        if !unanswered.is_empty() && delay * 2 < cx.config.membership.join_interval {
+            self.members.deadlines.arm(Timer::JoinRepeat, cx.now + delay, cx.now);
         }
     }
 

@@ -7,6 +7,8 @@ use bruit_udp::core::quorum::Reason;
 use bruit_udp::core::{MemberState, Node, NodeId, Rejected, Time};
 use bruit_udp::{Leadership, LockState};
 
+use bruit_driver::health::wait_remedy;
+
 use crate::base::duration::{format_ms, millis};
 use crate::base::label::node_label;
 use crate::member::errors;
@@ -48,6 +50,11 @@ impl Obstacle {
         Self { remaining: format!("{prefix} {}", format_ms(millis(time))), ..self }
     }
 
+    /// Appends the setting that avoids the wait. It must follow the time.
+    fn with_remedy(self, remedy: &str) -> Self {
+        Self { remaining: self.remaining + remedy, ..self }
+    }
+
     pub(super) fn text(&self) -> String {
         format!("{}{}", self.reason, self.remaining)
     }
@@ -79,7 +86,7 @@ impl Obstacle {
         match member_state {
             Some(LockState::Waiting { holder: Some(holder) }) => Self::held(node, holder),
             Some(LockState::Waiting { holder: None }) if locks.is_answered(name) => {
-                Self::delayed_by_leader(&leader, locks.failover_wait(now))
+                Self::delayed_by_leader(node, &leader, now)
             }
             _ => {
                 let reason = format!(
@@ -105,12 +112,34 @@ impl Obstacle {
             .with_time("; unless it returns, its lock expires within", node.config().election.lease * 17 / 4)
     }
 
-    fn delayed_by_leader(leader: &str, remaining: Duration) -> Self {
-        if remaining.is_zero() {
-            return Self::new(Kind::Unknown, format!("the leader {leader} has not granted it yet"));
+    fn delayed_by_leader(node: &Node, leader: &str, now: Time) -> Self {
+        let reason = format!("the new leader {leader} waits for earlier locks to expire");
+
+        // Only voters know how long the wait lasts, because a longer lease of one of them can extend it.
+        match node.startup_wait(now).filter(|wait| wait.reason != WaitReason::Abstention) {
+            Some(wait) if wait.voter.is_some() => {
+                let voter = wait.voter.map(|id| node_label(node, id)).unwrap_or_default();
+                Self::new(
+                    Kind::Unknown,
+                    format!("{reason}, because {voter} has or had a longer lease (see `bruit health`)"),
+                )
+                .with_time(", for at most", wait.remaining)
+            }
+            Some(wait) => {
+                let remaining = wait.remaining.min(node.locks().failover_wait(now));
+                Self::new(Kind::Unknown, reason)
+                    .with_time(", for at most", remaining)
+                    .with_remedy(wait_remedy(node, wait))
+            }
+            None if node.locks().failover_wait(now).is_zero() => Self::new(
+                Kind::Unknown,
+                format!(
+                    "the leader {leader} has not granted it yet; `bruit status` on {leader} shows if it waits"
+                ),
+            ),
+            None => Self::new(Kind::Unknown, reason)
+                .with_time(", which normally takes at most", node.locks().failover_wait(now)),
         }
-        Self::new(Kind::Unknown, format!("the new leader {leader} waits for earlier locks to expire"))
-            .with_time(", for at most", remaining)
     }
 
     fn no_leader(node: &Node, now: Time) -> Self {
@@ -123,6 +152,17 @@ impl Obstacle {
         {
             Self::new(Kind::Unknown, "no leader yet: voters abstain after their start")
                 .with_time(", this one for another", wait.remaining)
+                .with_remedy(wait_remedy(node, wait))
+        } else if let Some(wait) = node.long_wait(now) {
+            let voter = wait.voter.map(|id| node_label(node, id)).unwrap_or_default();
+            Self::new(Kind::Unknown, format!("no leader: the voter {voter} abstains"))
+                .with_time(" for another", wait.remaining)
+        } else if node
+            .quorum()
+            .roster()
+            .is_some_and(|roster| roster.nodes.iter().any(|(id, _)| node.election().has_other_lease(*id)))
+        {
+            Self::new(Kind::Unknown, "no leader: the voters' leases differ; see `bruit health` on each voter")
         } else {
             Self::new(Kind::Unknown, "no leader yet: the voters are electing one")
                 .with_time(", which normally takes at most", lease * 3 / 2)
@@ -150,6 +190,6 @@ pub(super) fn no_voters_message(node: &Node) -> String {
     let name = node_label(node, node.id());
     format!(
         "locks need voters; start all agents with the same --voters list, or a single agent with --voters {name} \
-         (for a trial, with --dev)"
+         (for a trial, with --dev). The variable is BRUIT_VOTERS; see also BRUIT_PERSISTENT_VOTERS"
     )
 }

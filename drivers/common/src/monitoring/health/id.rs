@@ -94,6 +94,10 @@ pub enum WarningId {
     BadLink = 42,
     /// The state directory has an archived copy of the registers.
     RegisterArchive,
+    /// A voter's longer lease delays elections or locks for more than five of this member's leases.
+    LongWait,
+    /// A shard set is open, but the cluster has no voters.
+    ShardsWithoutVoters,
     /// The warning was decoded from the output of another release.
     // Serde needs this variant last, and its released discriminant must not change.
     #[default]
@@ -105,13 +109,16 @@ impl WarningId {
     /// Returns the category, on which alert rules depend.
     pub(super) const fn kind(self) -> &'static str {
         match self {
-            Self::ElectionBlocked | Self::RosterWithoutLeases | Self::LeasesDiffer | Self::DisklessVoter => {
-                "leader"
-            }
+            Self::ElectionBlocked
+            | Self::RosterWithoutLeases
+            | Self::LeasesDiffer
+            | Self::DisklessVoter
+            | Self::LongWait => "leader",
             Self::NoVotersYet
             | Self::RosterAwaited
             | Self::VotersDiffer
             | Self::VotersRefused
+            | Self::ShardsWithoutVoters
             | Self::VoterNotSeen => "voters",
             Self::RegistersUnavailable
             | Self::RegisterHistories

@@ -49,7 +49,7 @@ fn register_gauges(node: &Node) -> [Metric; 5] {
     .map(|(name, value, help)| Metric::new(name, value as u64, help))
 }
 
-fn coordination_gauges(node: &Node, now: Time, warnings: &[HealthWarning]) -> [Metric; 8] {
+fn coordination_gauges(node: &Node, now: Time, warnings: &[HealthWarning]) -> [Metric; 9] {
     let is_ready = node.readiness(now) == Readiness::Ready;
     let awaits_voters = warnings.iter().any(|warning| warning.id == WarningId::NoVotersYet);
     let has_quorum = node.quorum().quorum_state() == QuorumState::Up && !awaits_voters;
@@ -62,6 +62,8 @@ fn coordination_gauges(node: &Node, now: Time, warnings: &[HealthWarning]) -> [M
     let held = locks.own().filter(|(name, _)| locks.token(name, now).is_some()).count();
     let waiting = locks.own().filter(|(_, state)| matches!(state, LockState::Waiting { .. })).count();
     let owned = node.open_shards().map(|set| set.owned().count()).sum();
+    let long_wait =
+        node.long_wait(now).map_or(0, |wait| usize::try_from(wait.remaining.as_secs()).unwrap_or(usize::MAX));
 
     [
         ("ready", is_ready.into(), "1 if this member is ready, as `bruit health` reports, otherwise 0."),
@@ -72,6 +74,11 @@ fn coordination_gauges(node: &Node, now: Time, warnings: &[HealthWarning]) -> [M
         ),
         ("has_leader", has_leader.into(), "1 if this member knows a leader, otherwise 0."),
         ("is_leader", is_leader.into(), "1 if this member is the leader, otherwise 0."),
+        (
+            "long_wait_seconds",
+            long_wait,
+            "Remaining time of a wait that a voter's longer lease causes, otherwise 0.",
+        ),
         ("locks_held", held, "Locks that this member holds."),
         ("locks_waiting", waiting, "Locks for which this member waits."),
         ("shards_owned", owned, "Shards that this member owns."),

@@ -7,11 +7,14 @@ use bruit_core::admin::{AdminOp, AdminRequest};
 
 use super::{Builder, INSTANT, id};
 use crate::base::Index;
-use crate::kernel::{Assertion, Memory, Op};
+use crate::kernel::{Assertion, LeaderFault, Memory, Op};
 use crate::network::{InFlight, Partition};
 
 /// How long a partition may outlast the start of a recovery. The calls last for ten seconds.
 const LATEST_HEALING: Duration = Duration::from_secs(8);
+
+/// How much longer a mistyped lease is than the intended one.
+const MISTYPED_FACTOR: u32 = 120;
 
 impl Builder {
     pub(super) fn guarded_procedure(&mut self, voters: u32) {
@@ -21,11 +24,12 @@ impl Builder {
 
         // The waits after the crashes of the first start end meanwhile.
         self.plan.safety += self.lease() * 2;
-        match (self.random.below(6), voters.as_slice()) {
+        match (self.random.below(8), voters.as_slice()) {
             (0..2, &[first, replaced, _]) if has_long_lease => {
                 self.replacement_during_reduction(first, replaced)
             }
             (2, _) => self.needless_recovery(voters[0], voters[1]),
+            (6.., _) if has_long_lease => self.mistyped_lease(&voters),
             _ => self.checked_stop(&voters),
         }
     }
@@ -84,6 +88,35 @@ impl Builder {
         self.plan.safety = asked_at + lease * 4 + INSTANT;
     }
 
+    /// Runs some voters with a far too long lease, and corrects it before they vote. A voter crashes meanwhile, so
+    /// that the next leader may have no summary. A free lock must then be granted as after any crash (rule E3).
+    fn mistyped_lease(&mut self, voters: &[Index]) {
+        let lease = self.lease();
+        let mistyped = voters[..=self.random.position(voters.len())].to_vec();
+        let worker = Index(self.plan.nodes - 1);
+
+        // Voters that are no founders complete their histories five leases after the first leader's wait.
+        let start = self.plan.safety + lease * 12;
+        self.act(start, Op::SetLease { nodes: mistyped.clone(), lease: lease * MISTYPED_FACTOR });
+        for &node in &mistyped {
+            self.restart(node, start);
+        }
+
+        let crashed = voters[self.random.position(voters.len())];
+        self.act(start + lease, Op::Crash { node: crashed });
+        self.act(start + lease + INSTANT, Op::Restart { node: crashed, memory: Memory::Disk });
+
+        let mut at = start + self.duration(lease * 2, lease * 5);
+        self.act(at, Op::SetLease { nodes: mistyped.clone(), lease });
+        for &node in &mistyped {
+            at = self.restart(node, at) + self.duration(INSTANT, lease);
+        }
+
+        self.act(at, Op::Command { node: worker, command: Command::Lock("corrected".into()) });
+        self.act(at, Op::Expect { that: Assertion::Locked("corrected".into()), within: lease * 9 });
+        self.plan.safety = at + lease * 9 + INSTANT;
+    }
+
     /// Reduces the lease of three voters, but starts the second on an empty disk while a holder is cut off
     /// (rule E3).
     fn replacement_during_reduction(&mut self, first: Index, replaced: Index) {
@@ -100,6 +133,12 @@ impl Builder {
         self.act(start, Op::Crash { node: replaced });
         self.act(start + INSTANT, Op::Restart { node: replaced, memory: Memory::Amnesia });
         self.act(start + INSTANT, lock(first));
+
+        // After one election, the replaced voter has a directory and a ballot, but its history is not complete.
+        if self.random.chance(500_000) {
+            let at = start + self.duration(lease * 3, longest * 2);
+            self.act(at, Op::Leader { fault: LeaderFault::Isolate, lasts: lease * 2 });
+        }
 
         for node in self.members().into_iter().filter(|node| ![first, replaced].contains(node)) {
             self.restart(node, start + longest * 6);
