@@ -25,7 +25,7 @@ exemptions! {
     // Each needs an injected fault or an operator's command, and quotes its limit in `docs/guarantees.md`.
     safety {
         /// Two processes have had the id of a voter, or a voter has resumed from a snapshot (rule E8).
-        DuplicateVoter: "each voter is a single process",
+        DuplicateVoter: "Run each voter as one process",
         /// A spoofer has voted in place of a voter.
         ForgedVote: "nobody forges datagrams",
         /// A spoofer has sent a lock message, such as a grant in place of the leader.
@@ -144,7 +144,7 @@ exemptions! {
         EarlierDelete,
         /// One-way links form a cycle between the sides, in which gossip circulates. Counts skipped checks.
         OneWayCycle,
-        /// The oracle's only process waits for seeds that have gone. Counts waived requests.
+        /// The only process waits for seeds that have gone. Counts waived requests and skipped checks.
         StrandedProcess,
         /// A duplicate in the oracle's group waits for its id (rule A2a). Counts waived requests.
         WaitingDuplicate,

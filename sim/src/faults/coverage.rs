@@ -180,9 +180,9 @@ mod tests {
             // Take the expected counts from the plan's JSON, which depends on neither the name table nor
             // `flatten`.
             let json = serde_json::to_string(&plan).expect("a plan can be serialized");
-            // An administrative request has a field of the same name.
-            let json = json.replace(r#""Administer":{"op""#, "");
-            for (name, _) in json.split(r#""op":""#).skip(1).filter_map(|rest| rest.split_once('"')) {
+            // Some commands have a field of the same name, whose value is capitalised.
+            let values = json.split(r#""op":""#).skip(1).filter_map(|rest| rest.split_once('"'));
+            for (name, _) in values.filter(|(name, _)| name.starts_with(char::is_lowercase)) {
                 *written.entry(name.to_owned()).or_default() += 1;
             }
         }

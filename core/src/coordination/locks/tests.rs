@@ -118,10 +118,14 @@ fn hidden_standby_gets_a_lock_only_if_nobody_else_waits() {
         lan.run(20);
     }
 
-    for (holder, next) in [(1, 2), (2, 4)] {
-        lan.unlock(holder, "x");
-        assert_eq!(lan.holder("x").map(|(id, _)| id), Some(next));
-    }
+    lan.unlock(1, "x");
+    assert_eq!(lan.holder("x").map(|(id, _)| id), Some(2));
+
+    // A healthy member gets a moment to ask again.
+    lan.unlock(2, "x");
+    assert_eq!(lan.holder("x"), None);
+    lan.run(5_000);
+    assert_eq!(lan.holder("x").map(|(id, _)| id), Some(4));
 }
 
 // Rule E36.

@@ -1,7 +1,7 @@
 //! CE3: members that can reach each other eventually follow one stable leader (rules E6, E7 and E10).
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::election::Leadership;
 use bruit_core::limits::LOCK_TOKENS;
@@ -12,6 +12,7 @@ use bruit_core::{ElectionMode, Node, NodeId, Notice, Time};
 use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::checks::costs::messages;
+use crate::checks::exemptions::Exemption;
 use crate::checks::world::voters_of;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -21,6 +22,8 @@ use crate::kernel::{Check, Happening, Violation};
 pub(crate) struct Leaders {
     /// The latest leadership notice of each process.
     notified: BTreeMap<Index, Leadership>,
+    /// The processes that have joined another one since their start.
+    in_contact: BTreeSet<Index>,
     /// When a candidacy or the roster last changed, or a lease ran out of tokens.
     changed_at: Time,
 }
@@ -109,6 +112,17 @@ impl Leaders {
         cx.fail(node, format!("the last notice was \"{notified}\", but its token is {token:?}"))
     }
 
+    /// Returns whether `side` is a process that started after all others had stopped, and so waits for its seeds.
+    fn is_stranded(&self, side: &[Index], cx: &CheckContext<'_>) -> bool {
+        let [only] = side else { return false };
+        let mut others = cx.world.indices().filter(|index| index != only).peekable();
+
+        cx.config.election.mode == ElectionMode::Bully
+            && !self.in_contact.contains(only)
+            && others.peek().is_some()
+            && others.all(|index| cx.node(index).is_none())
+    }
+
     fn check_side(side: &[Index], cx: &CheckContext<'_>) -> Result<(), Violation> {
         let candidates = Self::candidates(side, cx);
         let leads = |index: Index| super::token(index, cx);
@@ -185,7 +199,9 @@ impl Check<CheckContext<'_>> for Leaders {
             }
             Happening::Crashed { node } | Happening::Restarted { node, .. } => {
                 self.notified.remove(&node);
+                self.in_contact.remove(&node);
             }
+            Happening::Notice { node, notice: Notice::Joined { .. } } => _ = self.in_contact.insert(node),
             Happening::Handled { node } => self.check_notice(node, cx)?,
             _ => {}
         }
@@ -197,7 +213,10 @@ impl Check<CheckContext<'_>> for Leaders {
             return Ok(());
         }
 
-        cx.settled_sides(Duration::ZERO).iter().try_for_each(|members| Self::check_side(members, cx))
+        cx.settled_sides(Duration::ZERO).iter().try_for_each(|members| {
+            let exemption = Exemption::StrandedProcess.when(self.is_stranded(members, cx));
+            cx.unless(exemption, |cx| Self::check_side(members, cx))
+        })
     }
 }
 

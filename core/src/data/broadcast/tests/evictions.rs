@@ -5,8 +5,9 @@ use std::format;
 use std::vec::Vec;
 
 use super::{config, lan};
-use crate::api::command::Command;
-use crate::api::config::BroadcastConfig;
+use crate::api::action::Notice;
+use crate::api::command::{Broadcast, Command};
+use crate::api::config::{BroadcastConfig, Config};
 use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 
@@ -77,4 +78,30 @@ fn forgotten_member_returns_from_a_partition_without_a_repeated_broadcast() {
     for id in 1..=3 {
         assert_eq!(lan.delivered(id), ["before", "during"], "member {id}");
     }
+}
+
+/// The formula of `docs/broadcast.md`.
+#[test]
+#[ignore = "long"]
+fn cache_of_the_documented_size_survives_a_partition() {
+    let (per_second, bytes, partition_seconds) = (500_u32, 100, 60);
+    let mut config = Config::lan("test");
+    config.broadcast.cache_bytes_max = per_second * (bytes + 130) * (partition_seconds + 15) * 11 / 10;
+    let mut lan = Lan::with(3, &config);
+    lan.run(13_000);
+
+    // The stream continues while the partition heals.
+    let total = per_second * (partition_seconds + 30);
+    lan.side.insert(3, 1);
+    for number in 0..total {
+        if number == per_second * partition_seconds {
+            lan.side.clear();
+        }
+        lan.command(1, Command::Broadcast(Broadcast::new("", std::vec![7; bytes as usize])));
+        lan.run((1_000 / per_second).into());
+    }
+    lan.run(60_000);
+
+    let delivered = lan.notices.iter().filter(|notice| matches!(notice, (3, Notice::Delivered { .. })));
+    assert_eq!(delivered.count(), total as usize);
 }

@@ -192,8 +192,9 @@ fn node_waiting_for_its_id_admits_no_joiners() {
     lan.run(10);
     lan.start(boot(1, 1), &config);
     lan.command(1, Command::AddPeer(addr(2)));
-    lan.run(100);
 
+    // Member 2 waits until it repeats its first Join.
+    lan.run(10);
     assert_eq!(lan.nodes[&2].phase(), Phase::Waiting);
     assert!(count(&lan, Kind::JoinEcho) > 0 && count(&lan, Kind::JoinAnswer) == 0);
     assert!(table(&lan, 2).get(NodeId(1)).is_none());

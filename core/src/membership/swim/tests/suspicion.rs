@@ -298,12 +298,11 @@ fn received_suspicion_is_confirmed_if_suspect_does_not_respond() {
         lan.run(1);
     }
 
+    // Which member receives all confirmations depends on the gossip, which ends as soon as they are complete.
     lan.run(800);
-    let authors = suspected(&lan, 2).expect("the suspicion is still pending").authors;
-    assert!(
-        authors.len() > usize::from(Config::lan("test").membership.suspicion_confirmations),
-        "{authors:?}"
-    );
+    let confirmations = usize::from(Config::lan("test").membership.suspicion_confirmations);
+    let is_confirmed = |id: &&u64| suspected(&lan, **id).is_some_and(|it| it.authors.len() > confirmations);
+    assert!(lan.nodes.keys().filter(is_confirmed).count() > lan.nodes.len() / 2);
 }
 
 #[test]
@@ -374,7 +373,13 @@ fn fully_confirmed_suspect_still_has_time_to_refute() {
             lan.event(1, Event::Datagram { from: addr(2), bytes: &bytes });
         }
 
-        lan.run(3_000);
+        // Member 1 does not gossip a suspicion that has all its confirmations, so an author tells the suspect.
+        lan.run(500);
+        let told = Verdict { author: NodeId(4), incarnation, ..verdict(3, MemberState::Suspect) };
+        let bytes = datagram(&lan, 4, 3, &[told.into()]);
+        lan.event(3, Event::Datagram { from: addr(4), bytes: &bytes });
+
+        lan.run(2_500);
         let expected = [MemberChange::Up, MemberChange::Suspected, MemberChange::Refuted];
         assert_eq!(lan.changes(1, 3), expected);
     }
