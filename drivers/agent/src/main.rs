@@ -124,7 +124,7 @@ fn finish(result: Result<(), Failure>) -> ExitCode {
         Err(failure) => {
             let text = failure.to_string();
             if !text.is_empty() {
-                output::warn(&label::redact_keys(&text));
+                output::error(&label::redact_keys(&text));
             }
             ExitCode::from(failure.code())
         }

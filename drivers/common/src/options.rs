@@ -180,6 +180,18 @@ pub fn tag(text: &str) -> Result<(String, String), String> {
     Ok((key.trim().to_owned(), value.trim().to_owned()))
 }
 
+/// Returns a warning if the value of a tag looks like further tags.
+#[must_use]
+pub fn tag_warning(key: &str, value: &str) -> Option<String> {
+    (split_pairs(&format!("{key}={value}")).len() > 1).then(|| {
+        format!(
+            "the tag {} has the single value {}; to set several tags, give each as a separate KEY=VALUE",
+            bruit_core::text::quoted(key),
+            bruit_core::text::quoted(value)
+        )
+    })
+}
+
 /// Parses an IP address with a port.
 pub fn addr(text: &str) -> Result<SocketAddr, String> {
     if let Ok(addr) = text.trim().parse() {

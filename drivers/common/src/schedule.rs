@@ -15,6 +15,6 @@ mod tests;
 mod turn;
 
 pub use holder::{Holder, Occurrence, RequestFailure};
-pub use record::{KEY_PREFIX, REQUEST_PREFIX, RunRequest, RunState, ScheduleStatus};
+pub use record::{KEY_PREFIX, PendingRequest, REQUEST_PREFIX, RunRequest, RunState, ScheduleStatus};
 pub use rule::{Schedule, ScheduleError};
 pub use turn::{run_next, run_next_blocking};

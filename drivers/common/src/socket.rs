@@ -50,6 +50,8 @@ pub(crate) struct NodeSocket {
     family: Family,
     /// The index of the interface used for link-local IPv6 addresses that have no scope id, or 0 if unset.
     default_scope: u32,
+    /// The IPv4 multicast group that this node has joined.
+    group: Option<multicast::JoinedGroup>,
     /// Whether dual-stack peers are contacted over IPv4 only.
     prefers_v4: bool,
     /// Whether the kernel supports GSO and the application has not disabled it.
@@ -82,6 +84,7 @@ impl NodeSocket {
             local,
             family,
             default_scope: 0,
+            group: None,
             prefers_v4: false,
             uses_gso,
         })
@@ -106,6 +109,7 @@ impl NodeSocket {
             local,
             family,
             default_scope: 0,
+            group: None,
             prefers_v4: false,
             uses_gso: false,
         })
@@ -113,7 +117,7 @@ impl NodeSocket {
 
     /// Returns a copy that has this socket's address information, but does not keep the socket open.
     pub(crate) const fn detached(&self) -> Self {
-        Self { socket: Transport::Detached, ..*self }
+        Self { socket: Transport::Detached, group: None, ..*self }
     }
 
     /// Returns the operating system's socket, or an error for any other transport.

@@ -110,7 +110,10 @@ impl Lock {
             let has_changed = |driver: &Driver| {
                 self.inner.token_in(driver).is_some() || is_requested && self.inner.needs_request(driver)
             };
-            self.wait_one_interval(has_changed).await;
+
+            // A queued user is woken at its turn. Only a rejected request must be repeated after a while.
+            let timeout = if is_requested { Duration::MAX } else { self.inner.check_interval() };
+            wait(self.inner.shared(), self.inner.topic(), timeout, has_changed).await;
 
             let driver = self.inner.shared().lock();
             let token = self.inner.token_in(&driver);

@@ -71,7 +71,7 @@ impl HeatMap<'_> {
              <g fill=\"{TEXT_COLOUR}\">\n\
              <text x=\"{LEFT}\" y=\"30\" font-size=\"{size}\" font-weight=\"bold\">{title}</text>\n\
              <text x=\"{LEFT}\" y=\"51\" fill=\"{FAINT_TEXT_COLOUR}\">{} members, one per row. Blue: correct view of \
-             all members. Orange: of half.</text>",
+             all members. Orange: of only half of them.</text>",
             self.rows.len(),
             title = escaped(self.title),
             // A bold letter is about 0.55 times as wide as it is high.

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::io::Write as _;
+use std::os::fd::AsFd;
 use std::sync::{Mutex, PoisonError};
 
 use crate::base::failure::Failure;
@@ -11,9 +12,31 @@ pub(crate) fn print(line: impl Display) {
     print_raw(&format!("{line}\n"));
 }
 
-/// Prints a message to standard error. Unlike `eprintln!`, this function ignores write errors.
+/// The prefixes that the journal removes from a line, and stores as its priority.
+pub(crate) const JOURNAL_ERROR: &str = "<3>";
+pub(crate) const JOURNAL_WARNING: &str = "<4>";
+
+/// Compares an output with `JOURNAL_STREAM`, which a process can inherit with another output (systemd.exec(5)).
+pub(crate) fn is_journal(output: impl AsFd) -> bool {
+    let stream = rustix::fs::fstat(output).map(|stat| format!("{}:{}", stat.st_dev, stat.st_ino));
+    stream.is_ok_and(|stream| std::env::var("JOURNAL_STREAM") == Ok(stream))
+}
+
+/// Prints a message to standard error. In the journal, it is a warning only if it says so.
 pub(crate) fn warn(text: &str) {
-    let _ = std::io::stderr().write_all(format!("bruit: {text}\n").as_bytes());
+    report(if text.starts_with("warning: ") { JOURNAL_WARNING } else { "" }, text);
+}
+
+/// Prints the reason why this process fails.
+pub(crate) fn error(text: &str) {
+    report(JOURNAL_ERROR, text);
+}
+
+/// Unlike `eprintln!`, this function ignores write errors.
+fn report(priority: &str, text: &str) {
+    let priority = if is_journal(std::io::stderr()) { priority } else { "" };
+    let text = text.replace('\n', &format!("\n{priority}"));
+    let _ = std::io::stderr().write_all(format!("{priority}bruit: {text}\n").as_bytes());
 }
 
 /// Prints a string without adding a newline.

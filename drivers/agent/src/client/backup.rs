@@ -45,6 +45,8 @@ pub(super) struct Backup {
     writes: BTreeMap<String, WriteView>,
     /// The unknown fields, each with the first line that contains it.
     unknown: BTreeMap<String, usize>,
+    /// The first line whose value expires at once.
+    expired: Option<usize>,
     limit: Quota,
     /// The size of `writes`, as counted against the quota.
     pub(super) bytes: usize,
@@ -53,7 +55,14 @@ pub(super) struct Backup {
 
 impl Backup {
     const fn new(limit: Quota) -> Self {
-        Self { writes: BTreeMap::new(), unknown: BTreeMap::new(), limit, bytes: 0, replaced_bytes: 0 }
+        Self {
+            writes: BTreeMap::new(),
+            unknown: BTreeMap::new(),
+            expired: None,
+            limit,
+            bytes: 0,
+            replaced_bytes: 0,
+        }
     }
 
     /// Reads a file or standard input, and prints the warnings. Fails as soon as the entries exceed `limit`.
@@ -136,6 +145,9 @@ impl Backup {
             }
         }
 
+        if life_ms == Some(0) {
+            self.expired.get_or_insert(number);
+        }
         self.insert(WriteView { key, value: Some(value), ttl_ms: life_ms, expect: None, if_changed: false })
     }
 
@@ -159,15 +171,19 @@ impl Backup {
         Ok(())
     }
 
-    /// Returns a warning for each unknown field.
+    /// Returns a warning for each unknown field, and for values that expire at once.
     fn warnings(&self) -> impl Iterator<Item = String> {
-        self.unknown.iter().map(|(field, line)| {
+        let expired = self.expired.map(|line| {
+            format!("life_ms is 0 (first in line {line}), which deletes the key; omit it for a value without a TTL")
+        });
+        let unknown = self.unknown.iter().map(|(field, line)| {
             format!(
                 "unknown field {} is ignored (first in line {line}); the fields are key, value and life_ms, \
                  the TTL in milliseconds",
                 abridged(&quoted(field))
             )
-        })
+        });
+        unknown.chain(expired)
     }
 }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bruit_udp::core::limits::ROSTER_BYTES_MAX;
+use bruit_udp::core::limits::{KEY_BYTES_MAX, TOPIC_BYTES_MAX};
 use serde_json::json;
 
 use crate::base::bytes::Bytes;
@@ -32,6 +33,7 @@ use crate::protocol::{
 const JOBS_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) fn run(command: &ClientCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
+    require_possible_filter(command)?;
     let feature = if let ClientCommand::Watch { initial: true, .. }
     | ClientCommand::Kv { subcommand: KvCommand::Watch { initial: true, .. } } = command
     {
@@ -310,11 +312,37 @@ fn roster(file: &Path) -> Result<RosterFile, Failure> {
     Ok(roster)
 }
 
+/// Refuses to wait for a topic or for keys that are too long to exist.
+fn require_possible_filter(command: &ClientCommand) -> Result<(), Failure> {
+    let (what, filter, max) = if let ClientCommand::Listen { topic: Some(topic) } = command {
+        ("topic", topic, TOPIC_BYTES_MAX)
+    } else if let ClientCommand::Watch { prefix, .. }
+    | ClientCommand::Kv { subcommand: KvCommand::Watch { prefix, .. } } = command
+    {
+        ("prefix", prefix, KEY_BYTES_MAX)
+    } else {
+        return Ok(());
+    };
+
+    let len = filter.len();
+    if len > max {
+        return Err(Failure::Usage(format!(
+            "the {what} has {len} bytes, but nothing longer than {max} can match"
+        )));
+    }
+    Ok(())
+}
+
 fn tags_request(subcommand: Option<&Tags>) -> Request {
     match subcommand {
         None => Request::Tags { member: None },
         Some(Tags::List { member }) => Request::Tags { member: member.clone() },
         Some(Tags::Set { tags }) => {
+            for warning in
+                tags.iter().filter_map(|(key, value)| bruit_driver::options::tag_warning(key, value))
+            {
+                warn(&format!("warning: {warning}"));
+            }
             Request::ChangeTags { set: tags.iter().cloned().collect(), unset: Vec::new() }
         }
         Some(Tags::Unset { keys }) => Request::ChangeTags { set: BTreeMap::new(), unset: keys.clone() },

@@ -1,12 +1,18 @@
 //! `bruit schedules` lists the records of all schedules, and `bruit run-now` requests a run.
 
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use bruit_driver::schedule::{KEY_PREFIX, REQUEST_PREFIX, RunRequest, RunState, ScheduleStatus};
+use bruit_driver::schedule::{
+    KEY_PREFIX, PendingRequest, REQUEST_PREFIX, RunRequest, RunState, ScheduleStatus,
+};
 use jiff::Timestamp;
 use serde_json::json;
+use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::flag::register_usize;
 
 use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
@@ -20,6 +26,8 @@ use crate::protocol::Request;
 const START_TOLERANCE: u64 = 10;
 /// A running job is overdue after this many seconds, as in the documented alert. Its member may have crashed.
 const RUN_TOLERANCE: u64 = 3_600;
+/// A shell reports a process that a signal has ended with this exit code, plus the number of the signal.
+const SIGNAL_EXIT_BASE: u8 = 128;
 /// How often `run-now` checks whether its run has started.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -28,6 +36,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 enum Problem {
     Blocked,
     Overdue,
+    RulesDiffer,
 }
 
 impl Problem {
@@ -38,13 +47,15 @@ impl Problem {
 
         let tolerance = if status.is_running() { RUN_TOLERANCE } else { START_TOLERANCE };
         let is_late = unix_seconds(now).saturating_sub(status.success_due) > tolerance;
-        (is_late && status.state != RunState::Unreadable).then_some(Self::Overdue)
+        let overdue = (is_late && status.state != RunState::Unreadable).then_some(Self::Overdue);
+        overdue.or(status.rule_reverted.then_some(Self::RulesDiffer))
     }
 
     const fn name(self) -> &'static str {
         match self {
             Self::Blocked => "blocked",
             Self::Overdue => "overdue",
+            Self::RulesDiffer => "rules-differ",
         }
     }
 
@@ -57,6 +68,10 @@ impl Problem {
             Self::Overdue => {
                 "overdue: a due run has not succeeded. If `bruit locks` shows no holder, start the schedule again. \
                  `bruit run-now NAME` repeats a failed run, and `bruit register delete bruit.schedule/NAME` retires a job"
+            }
+            Self::RulesDiffer => {
+                "rules-differ: the rule has changed back, so a host may still have an earlier one. The log of \
+                 `bruit schedule` names both; give all hosts the same rule and zone"
             }
         }
     }
@@ -82,7 +97,7 @@ pub(super) fn list(control: Option<PathBuf>, json: bool) -> Result<(), Failure> 
     let rows: Vec<_> =
         schedules.iter().zip(&problems).map(|(status, problem)| row(status, *problem)).collect();
     print_raw(&table(["NAME", "RULE", "LAST", "RESULT", "MEMBER", "NEXT", "ERROR"], &rows));
-    for problem in [Problem::Blocked, Problem::Overdue] {
+    for problem in [Problem::Blocked, Problem::Overdue, Problem::RulesDiffer] {
         if problems.contains(&Some(problem)) {
             print(problem.remedy());
         }
@@ -107,17 +122,26 @@ pub(super) fn run_now(
     }
 
     let key = format!("{REQUEST_PREFIX}{name}");
-    let value = Bytes::of(json!(request).to_string().as_bytes());
+    let signal = catch_interrupts()?;
+    let expires = unix_seconds(SystemTime::now()).saturating_add(wait.as_secs()).saturating_add(1);
+    let value = Bytes::of(json!(PendingRequest::new(request, expires)).to_string().as_bytes());
     session.request(&Request::RegisterPut { key: key.clone(), value, expect: None, fence: None })?;
 
     let started = Instant::now();
-    while started.elapsed() < wait && read(&session, name)?.1 == request {
+    let interrupted_by = || u8::try_from(signal.load(Ordering::SeqCst)).ok().filter(|signal| *signal != 0);
+    while started.elapsed() < wait && interrupted_by().is_none() && read(&session, name)?.1 == request {
         thread::sleep(POLL_INTERVAL);
     }
     session.request(&Request::RegisterDelete { key, expect: None, fence: None })?;
 
     // A regular run that has fallen due meanwhile also serves the request.
     let (after, next_request) = read(&session, name)?;
+    if let Some(signal) = interrupted_by().filter(|_| next_request == request) {
+        return Err(Failure::Exit(
+            SIGNAL_EXIT_BASE + signal,
+            format!("the request to run {} is withdrawn", quoted(name)),
+        ));
+    }
     if next_request == request || after.rule != before.rule || after.state == RunState::Skipped {
         return Err(not_started(&after));
     }
@@ -129,6 +153,17 @@ pub(super) fn run_now(
     );
     print(if json { json!(after).to_string() } else { text });
     Ok(())
+}
+
+/// Returns the number of the signal that has asked this process to stop, or 0. The process must withdraw its request
+/// first.
+fn catch_interrupts() -> Result<Arc<AtomicUsize>, Failure> {
+    let caught = Arc::new(AtomicUsize::new(0));
+    for signal in [SIGINT, SIGTERM] {
+        register_usize(signal, Arc::clone(&caught), signal.unsigned_abs() as usize)
+            .map_err(Failure::refused)?;
+    }
+    Ok(caught)
 }
 
 /// Returns a schedule's status, and the request that its holder would take next.

@@ -13,7 +13,7 @@ use crate::base::failure::Failure;
 use crate::cli::Cli;
 
 use super::file::{ConfigFile, FileOption};
-use super::options::{AgentOption, options_of};
+use super::options::{AgentOption, agent_options, options_of};
 
 /// The environment variables for encryption keys. This module skips them, because `key_source` reads them and
 /// treats an empty value as an error.
@@ -181,6 +181,28 @@ fn flag_values(flags: &ArgMatches, option: &AgentOption) -> Vec<String> {
 }
 
 impl ResolvedOptions {
+    /// Returns the tags of the file that are named like an option, each with a warning. In TOML, every line after
+    /// `[tags]` belongs to that table.
+    pub(crate) fn options_among_tags(&self) -> Vec<(String, String)> {
+        const LIKELY_TAGS: [&str; 5] = ["zone", "name", "id", "meta", "priority"];
+        let Some((file, tags)) = self.file.as_ref().and_then(|file| Some((file, file.options.get("tag")?)))
+        else {
+            return Vec::new();
+        };
+
+        let options = agent_options();
+        let keys = tags.values.iter().filter_map(|tag| Some(tag.split_once('=')?.0));
+        let keys = keys
+            .filter(|key| !LIKELY_TAGS.contains(key) && options.iter().any(|option| option.matches_key(key)));
+        let warning = |key: &str| {
+            let path = file.path.display();
+            format!(
+                "{path}: {key} is a tag here, and not the option of that name; move it above [tags], or rename the tag"
+            )
+        };
+        keys.map(|key| (key.to_owned(), warning(key))).collect()
+    }
+
     /// Returns whether any source sets an option, even if it turns a switch off.
     pub(crate) fn is_set(&self, name: &str) -> bool {
         self.values.contains_key(name)

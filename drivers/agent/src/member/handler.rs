@@ -322,6 +322,7 @@ impl RequestHandler {
         if let Readiness::Unstored(slot) = self.bruit.read(|node| node.readiness(now)) {
             health_warnings.extend(self.recent.overdue_write(slot));
         }
+        health_warnings.extend(self.live_config.misplaced_option());
         health_warnings
     }
 

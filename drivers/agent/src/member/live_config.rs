@@ -4,6 +4,7 @@
 use std::ffi::OsString;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use bruit_driver::health::{HealthWarning, WarningId};
 use bruit_udp::Bruit;
 use bruit_udp::core::{Command, ElectionMode};
 
@@ -23,6 +24,8 @@ pub(crate) struct LiveConfig {
     argv: Vec<OsString>,
     /// The values that the agent has chosen for unset options.
     defaults: Vec<(&'static str, String)>,
+    /// The tags that were probably meant as options, each with its warning.
+    options_among_tags: Vec<(String, String)>,
     state: Mutex<LiveState>,
 }
 
@@ -45,7 +48,19 @@ impl LiveConfig {
         let settings =
             config::effective_settings(options, &plan.preset, &plan.config, &plan.extended, &defaults);
         let state = LiveState { tags, settings, seeds: plan.seeds.clone() };
-        Self { argv: std::env::args_os().collect(), defaults, state: Mutex::new(state) }
+        Self {
+            argv: std::env::args_os().collect(),
+            defaults,
+            options_among_tags: options.options_among_tags(),
+            state: Mutex::new(state),
+        }
+    }
+
+    /// Returns a warning while this member has a tag that was probably meant as an option.
+    pub(crate) fn misplaced_option(&self) -> Option<HealthWarning> {
+        let (_, text) =
+            self.options_among_tags.iter().find(|(key, _)| self.lock().tags.tags().contains_key(key))?;
+        Some(HealthWarning::new(WarningId::MisplacedOption, text.clone()))
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, LiveState> {

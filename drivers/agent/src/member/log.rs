@@ -16,6 +16,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, fmt, reload};
 
 use crate::base::duration::millis;
+use crate::base::output;
 use crate::cli::LogLevel;
 use crate::member::dev;
 use crate::member::log_line::Line;
@@ -63,7 +64,7 @@ pub(crate) fn start(level: LogLevel, format: Format) {
     // If the process already has a subscriber, that subscriber stays in effect.
     if tracing_subscriber::registry()
         .with(filter)
-        .with(LogLayer { format, has_journal: is_stdout_the_journal() })
+        .with(LogLayer { format, has_journal: output::is_journal(std::io::stdout()) })
         .with(stderr_layer)
         .try_init()
         .is_ok()
@@ -96,13 +97,6 @@ struct LogLayer {
     has_journal: bool,
 }
 
-/// Compares standard output with `JOURNAL_STREAM`, which a process can inherit with another output
-/// (systemd.exec(5)).
-fn is_stdout_the_journal() -> bool {
-    let stream = rustix::fs::fstat(std::io::stdout()).map(|stat| format!("{}:{}", stat.st_dev, stat.st_ino));
-    stream.is_ok_and(|stream| std::env::var("JOURNAL_STREAM") == Ok(stream))
-}
-
 impl<S: Subscriber> Layer<S> for LogLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         if event.metadata().target() != LOG_TARGET {
@@ -118,10 +112,9 @@ impl<S: Subscriber> Layer<S> for LogLayer {
         event.record(&mut line);
 
         if let Some(text) = self.format.render(&line) {
-            // The journal removes this prefix, and stores it as the line's priority.
             let priority = match *event.metadata().level() {
-                Level::ERROR if self.has_journal => "<3>",
-                Level::WARN if self.has_journal => "<4>",
+                Level::ERROR if self.has_journal => output::JOURNAL_ERROR,
+                Level::WARN if self.has_journal => output::JOURNAL_WARNING,
                 _ => "",
             };
 

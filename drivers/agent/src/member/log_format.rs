@@ -139,6 +139,13 @@ fn agent_message(
 fn advice(notice: &Notice<'_>, context: &LogContext<impl Fn(NodeId) -> MemberDetails>) -> String {
     let LogContext { identity, id: own_id, preset, config, keys, member } = context;
     match notice {
+        Notice::SeedSilent { addr, .. }
+            if !addr.ip().is_loopback() && member(*own_id).addr.is_some_and(|own| own.ip().is_loopback()) =>
+        {
+            "; this member uses a loopback address, which other hosts cannot reach, so pass another one to --bind \
+             (a host's own name often resolves to loopback)"
+                .to_owned()
+        }
         Notice::SeedSilent { .. } => {
             let key = match keys {
                 Some(keys) => format!("; check that the seed has a key from {keys}"),

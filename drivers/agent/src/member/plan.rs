@@ -2,10 +2,12 @@
 
 use std::net::SocketAddr;
 
+use bruit_driver::options::tag_warning;
 use bruit_driver::options::{self, Choices, Naming, Spelling};
 use bruit_driver::split_list;
 use bruit_udp::Interface;
 use bruit_udp::core::broadcast::FirstPhase;
+use bruit_udp::core::limits::REPLICAS_MAX;
 use bruit_udp::core::{Config, ElectionMode, ExtendedConfig};
 use clap::ValueEnum;
 
@@ -69,7 +71,8 @@ impl StartupPlan {
             return Err(Failure::Usage(text.to_owned()));
         }
 
-        let spelling = options.spelling.clone();
+        let mut spelling = options.spelling.clone();
+        spelling.warnings.extend(typing_warnings(args, options, &voters));
         if seeds.is_empty() && multicast.is_none() && args.peers_file.is_none() {
             spelling
                 .check_lone_start(&voters, &config.cluster, args.state.as_deref())
@@ -180,6 +183,18 @@ fn multicast(args: &AgentArgs, config: &mut Config) -> Result<Option<Group>, Fai
 fn seeds(join: &[String]) -> Result<Vec<String>, Failure> {
     let seeds = join.iter().flat_map(|text| split_list(text));
     seeds.map(cli::seed).collect::<Result<_, _>>().map_err(|error| Failure::Usage(format!("--join: {error}")))
+}
+
+/// Returns the warnings about values that are accepted, but probably do not mean what was intended.
+fn typing_warnings(args: &AgentArgs, options: &ResolvedOptions, voters: &[String]) -> Vec<String> {
+    let lists = args.tag.iter().filter_map(|(key, value)| tag_warning(key, value));
+    let misplaced = options.options_among_tags().into_iter().map(|(_, warning)| warning);
+
+    let count = voters.len();
+    let too_many_voters = (count > REPLICAS_MAX).then(|| {
+        format!("--voters names {count} members, but registers need at most {REPLICAS_MAX} voters; name three or five")
+    });
+    lists.chain(misplaced).chain(too_many_voters).collect()
 }
 
 #[cfg(test)]

@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use bruit_driver::options::overlay;
+use bruit_udp::core::{Config, ExtendedConfig};
+
 use crate::support::{DOCS, bruit};
 
 /// Returns the names in backticks that one column of the tables under a heading contains.
@@ -72,4 +75,26 @@ fn reference_lists_exactly_the_warning_ids() {
 
     let documented = documented_names("Health warnings", 1);
     assert_eq!(documented.iter().map(|id| id.replace('-', "")).collect::<BTreeSet<_>>(), ids);
+}
+
+#[test]
+fn every_default_of_the_settings_page_is_accepted_as_printed() {
+    let page = fs::read_to_string(format!("{DOCS}/settings.md")).expect("the page exists");
+    let (_, tables) = page.split_once("\n## All settings\n").expect("the page has the heading");
+    let lan = (Config::lan("test"), ExtendedConfig::default());
+
+    let rows: Vec<Vec<&str>> =
+        tables.lines().filter(|line| line.starts_with("| `")).map(|line| line.split('|').collect()).collect();
+    assert!(rows.len() > 50);
+
+    for row in rows.iter().filter(|row| row[1].contains('.') || row[1].contains("mtu")) {
+        // The first value is that of `lan`.
+        let printed = row[2].split([';', ',']).next().unwrap_or_default().trim().trim_matches('`');
+        let is_literal = printed.parse::<u64>().is_ok() || printed.parse::<bool>().is_ok();
+        let value = if is_literal { printed.to_owned() } else { format!("{printed:?}") };
+
+        let line = format!("{} = {value}", row[1].trim().trim_matches('`'));
+        let applied = overlay::apply_extended(&lan.0, &lan.1, line.parse().expect("the line is TOML"));
+        assert_eq!(applied, Ok(lan.clone()), "{line}");
+    }
 }

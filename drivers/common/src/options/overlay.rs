@@ -1,9 +1,12 @@
 //! Overrides individual settings of a preset from text. Errors name the unknown or invalid setting.
 //!
-//! A duration is a string such as `"500ms"`. An enum variant is given by name or, if it has settings, as a
+//! A duration is a string such as `"500ms"` or `"1h30m"`, and a size may be one such as `"16 MiB"`. An enum variant is
+//! given by name, in any letter case, or, if it has settings, as a
 //! table `{ name = { settings } }`. Omitted settings keep their values. If the override selects a different
 //! enum variant, that variant's omitted settings take their values from the broadcast preset that uses the
 //! variant. An optional duration may also be `"off"`.
+
+use std::iter;
 
 use bruit_core::{BroadcastConfig, Config, ExtendedConfig};
 use serde::de::DeserializeOwned;
@@ -137,15 +140,16 @@ fn is_broadcast_strategy(path: &str) -> bool {
 fn select_variant(slot: &mut Value, value: Value, path: &str) -> Result<(), String> {
     let (name, overrides) = split_variant(value, path)?;
     let variants = variants(path)?;
-    let Some((_, content)) = variants.iter().find(|(known, _)| *known == name) else {
+    let Some(&(name, ref content)) = variants.iter().find(|(known, _)| known.eq_ignore_ascii_case(&name))
+    else {
         let known: Vec<_> = variants.iter().map(|(known, _)| *known).collect();
         return Err(format!("{path} is {name:?}, but must be one of {}", known.join(", ")));
     };
 
-    if slot.get(&name).is_none() {
+    if slot.get(name).is_none() {
         *slot = content.clone();
     }
-    match slot.get_mut(&name).and_then(Value::as_table_mut) {
+    match slot.get_mut(name).and_then(Value::as_table_mut) {
         Some(settings) => merge(settings, overrides, &format!("{path}.{name}")),
         None if overrides.is_empty() => Ok(()),
         None => Err(format!("{path}.{name} has no settings")),
@@ -195,6 +199,7 @@ fn variants(path: &str) -> Result<Vec<(&'static str, Value)>, String> {
 fn convert(setting: &Value, value: Value, path: &str) -> Result<Value, String> {
     match (setting, value) {
         (Value::Table(table), Value::String(text)) if is_duration(table) => parse_duration(&text, path),
+        (Value::Table(table), Value::Integer(0)) if is_duration(table) => parse_duration("0s", path),
         (Value::Table(table), value) if is_duration(table) && !value.as_table().is_some_and(is_duration) => {
             Err(format!("{path} is {value}, but must be a duration such as \"500ms\" or \"2s\""))
         }
@@ -207,6 +212,16 @@ fn convert(setting: &Value, value: Value, path: &str) -> Result<Value, String> {
             });
             Ok(Value::Table(fields.collect::<Result<_, String>>()?))
         }
+        // Apart from the name of the cluster, which is in no section, every string is a choice.
+        (Value::String(example), Value::String(choice)) if path.contains('.') => {
+            Ok(respell(&choice, example).into())
+        }
+        (Value::Integer(_), Value::String(text)) if parse_size(&text).is_some() => {
+            Ok(parse_size(&text).unwrap_or_default().into())
+        }
+        (Value::Array(_), Value::String(text)) if parse_range(&text).is_some() => {
+            Ok(parse_range(&text).unwrap_or_default().into())
+        }
         (setting, value) if setting.same_type(&value) => non_negative(value, path),
         (setting, value) => {
             Err(format!("{path} is {value}, but must be {}", with_article(setting.type_str())))
@@ -214,9 +229,43 @@ fn convert(setting: &Value, value: Value, path: &str) -> Result<Value, String> {
     }
 }
 
+/// Spells a choice like `example`, which is another choice of the same setting: as `two-words` or as `TwoWords`.
+fn respell(choice: &str, example: &str) -> String {
+    let mut words = String::new();
+    for (previous, letter) in iter::once('-').chain(choice.chars()).zip(choice.chars()) {
+        if letter.is_uppercase() && previous.is_lowercase() {
+            words.push('-');
+        }
+        words.push(letter.to_ascii_lowercase());
+    }
+
+    if !example.starts_with(char::is_uppercase) {
+        return words;
+    }
+    let capitalised = |word: &str| {
+        let mut letters = word.chars();
+        letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect::<String>()
+    };
+    words.split('-').map(capitalised).collect()
+}
+
+/// Parses a number as the manual prints it: with a binary unit, or with spaces between groups of digits.
+fn parse_size(text: &str) -> Option<i64> {
+    let units = [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)];
+    let with_unit = units.into_iter().find_map(|(unit, factor)| Some((text.strip_suffix(unit)?, factor)));
+    let (digits, factor) = with_unit.or_else(|| text.contains(' ').then_some((text, 1)))?;
+    i64::from(digits.replace(' ', "").parse::<u32>().ok()?).checked_mul(factor)
+}
+
+/// Parses a range such as `1 to 2`.
+fn parse_range(text: &str) -> Option<Vec<u8>> {
+    let (first, last) = text.split_once(" to ")?;
+    [first, last].into_iter().map(|number| number.parse().ok()).collect()
+}
+
 fn optional_duration(value: Value, path: &str) -> Result<Value, String> {
     match value.as_str() {
-        Some(OFF) => Ok(value),
+        Some(text) if text.eq_ignore_ascii_case(OFF) => Ok(OFF.into()),
         Some(text) => parse_duration(text, path),
         None if value.as_table().is_some_and(is_duration) => Ok(value),
         None => Err(format!("{path} is {value}, but must be a duration such as \"1s\", or \"{OFF}\"")),
@@ -242,6 +291,39 @@ fn is_duration(table: &Table) -> bool {
 }
 
 fn parse_duration(text: &str, path: &str) -> Result<Value, String> {
-    let duration = duration(text).map_err(|error| format!("{path}: {error}"))?;
+    // For `humantime`, a capital M is a month, which nobody means here.
+    let compound = || {
+        humantime::parse_duration(text)
+            .ok()
+            .filter(|_| text.contains(char::is_lowercase) && !text.contains('M'))
+    };
+    let duration = duration(text)
+        .or_else(|error| compound().ok_or(error))
+        .map_err(|error| format!("{path}: {error}"))?;
     Value::try_from(duration).map_err(|error| format!("{path}: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spellings_of_the_manual_and_of_other_tools_are_accepted() {
+        let with = |line: &str| apply(&Config::lan("Test"), line.parse().expect("the line is TOML"));
+
+        for (spelling, plain) in [
+            ("broadcast.order = 'Origin'", "broadcast.order = 'origin'"),
+            ("election.mode = 'BULLY'", "election.mode = 'bully'"),
+            ("membership.admission = 'open'", "membership.admission = 'Open'"),
+            ("broadcast.repair = 'Ask'", "broadcast.repair = 'ask'"),
+            ("membership.flap_half_life = '2 min'", "membership.flap_half_life = '120s'"),
+            ("membership.forget_after = '1h30m'", "membership.forget_after = '90m'"),
+            ("store.quota_bytes = '16 MiB'", "store.quota_bytes = 16777216"),
+        ] {
+            assert_eq!(with(spelling), Ok(with(plain).expect("the plain spelling is valid")), "{spelling}");
+        }
+
+        assert_eq!(with("cluster = 'MyShop'").expect("the name is valid").cluster, "MyShop");
+        assert!(with("membership.forget_after = '5M'").is_err());
+    }
 }

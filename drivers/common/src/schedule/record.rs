@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bruit_core::limits::REGISTER_BYTES_MAX;
+use crc::{CRC_16_IBM_SDLC, Crc};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -66,6 +67,26 @@ impl RunRequest {
     }
 }
 
+/// The content of a request's register.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PendingRequest {
+    #[serde(flatten)]
+    pub(super) request: RunRequest,
+    /// The time at which the operator stops waiting. Release 0.1.7 neither writes nor reads it.
+    #[serde(default)]
+    pub(super) expires: Option<Seconds>,
+}
+
+impl PendingRequest {
+    /// Creates a request that no holder takes after `expires`, in seconds since 1970.
+    #[must_use]
+    pub const fn new(request: RunRequest, expires: u64) -> Self {
+        Self { request, expires: Some(expires) }
+    }
+}
+
 /// The offset from UTC that a holder's time zone database gives for a due time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ZoneOffset {
@@ -101,6 +122,15 @@ pub(super) struct Record {
     /// The last request that a holder has taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) request: Option<RunRequest>,
+    /// The due time of the latest successful run, and that of the success before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) period: Option<(Seconds, Option<Seconds>)>,
+    /// The checksum of the rule before the latest change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) former: Option<u16>,
+    /// Whether that change has restored the rule before it, and no run has succeeded since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) reverted: bool,
     /// The fields of later releases, which a holder must keep.
     #[serde(flatten)]
     pub(super) unknown: Map<String, Value>,
@@ -114,6 +144,22 @@ impl Record {
     /// Returns the only request that a holder would take now.
     pub(super) fn next_request(&self) -> RunRequest {
         RunRequest { number: self.request.map_or(1, |last| last.number.wrapping_add(1)), next: self.next }
+    }
+
+    /// Returns the record with this rule, and notes whether that undoes the latest change.
+    pub(super) fn with_rule(self, rule: String) -> Self {
+        const CHECKSUM: Crc<u16> = Crc::<u16>::new(&CRC_16_IBM_SDLC);
+        if rule == self.rule {
+            return self;
+        }
+
+        let reverted = self.former == Some(CHECKSUM.checksum(rule.as_bytes()));
+        Self { former: Some(CHECKSUM.checksum(self.rule.as_bytes())), reverted, rule, ..self }
+    }
+
+    /// Returns the start of the period that the latest run covers. A repeated run keeps its period.
+    pub(super) fn since(&self) -> Option<Seconds> {
+        self.period.filter(|(due, _)| Some(*due) == self.due).map_or(self.last_success, |(_, since)| since)
     }
 
     /// Returns whether an operator has requested the latest run.
@@ -178,6 +224,10 @@ pub struct ScheduleStatus {
     /// The time of the latest write, by the writer's clock.
     #[serde(default)]
     pub written: u64,
+    /// Whether the rule has changed back to an earlier one since the last success, which suggests that the hosts
+    /// have different rules.
+    #[serde(default)]
+    pub rule_reverted: bool,
 }
 
 impl ScheduleStatus {
@@ -201,7 +251,18 @@ impl ScheduleStatus {
         let name = key.strip_prefix(KEY_PREFIX)?.to_owned();
         let unreadable = |error| Record { state: RunState::Unreadable, error, ..Record::default() };
         let Record {
-            rule, next, last_success, success_due, due, attempt, state, member, error, written, ..
+            rule,
+            next,
+            last_success,
+            success_due,
+            due,
+            attempt,
+            state,
+            member,
+            error,
+            written,
+            reverted,
+            ..
         } = Record::decode(value).unwrap_or_else(unreadable);
         Some(Self {
             name,
@@ -215,6 +276,7 @@ impl ScheduleStatus {
             member,
             error,
             written,
+            rule_reverted: reverted,
         })
     }
 }

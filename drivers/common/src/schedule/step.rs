@@ -33,7 +33,7 @@ pub(super) fn step(schedule: &Schedule, stored: Option<&Record>, now: Seconds) -
     }
 
     let has_new_rule = old.rule != rule;
-    let new = Record { rule, written: now.max(old.written), ..old.clone() };
+    let new = Record { written: now.max(old.written), ..old.clone() }.with_rule(rule);
     if old.next <= now {
         // One run makes up for all missed ones. A changed rule applies only from now on, so the missed run
         // keeps the time that the old rule gave it.

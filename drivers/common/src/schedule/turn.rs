@@ -7,7 +7,9 @@ use bruit_core::text::quoted;
 
 use super::holder::{Holder, Occurrence, RequestFailure, TurnResult};
 use super::job;
-use super::record::{CLOCK_TOLERANCE, KEY_PREFIX, REQUEST_PREFIX, Record, RunState, Seconds, system_time};
+use super::record::{
+    CLOCK_TOLERANCE, KEY_PREFIX, PendingRequest, REQUEST_PREFIX, Record, RunState, Seconds, system_time,
+};
 use super::rule::Schedule;
 use super::step::{Step, after_stop, has_other_zone_data, requested_claim, step};
 use crate::base::text::span;
@@ -89,7 +91,12 @@ impl<'a, H: Holder> Turn<'a, H> {
 
     /// Performs one step, and returns the claim if a run should start.
     async fn advance(&self, stored: Option<&Record>) -> TurnResult<Option<Record>> {
-        match step(self.schedule, stored, self.now()) {
+        let step = step(self.schedule, stored, self.now());
+        if let (Some(old), Step::Run(new) | Step::Store(new) | Step::Skip(new)) = (stored, &step) {
+            self.report_new_rule(old, new);
+        }
+
+        match step {
             Step::Run(claim) => Ok(Some(claim)),
             Step::WaitUntil(time) => {
                 self.wait_until(time, stored.expect("only a stored schedule waits")).await
@@ -111,6 +118,24 @@ impl<'a, H: Holder> Turn<'a, H> {
         }
     }
 
+    fn report_new_rule(&self, old: &Record, new: &Record) {
+        if old.rule == new.rule {
+            return;
+        }
+
+        let (name, from, to) = (quoted(self.schedule.name()), quoted(&old.rule), quoted(&new.rule));
+        if new.reverted {
+            self.holder.warn(&format!(
+                "the rule has changed back: {name} had {from}, and has {to} again; give all hosts the same rule and zone"
+            ));
+        } else {
+            self.holder.log(
+                "schedule-changed",
+                &format!("the rule has changed: {name} had {from}, and now has {to}"),
+            );
+        }
+    }
+
     fn may_start(&self, claim: &Record) -> bool {
         let now = self.now();
         let is_in_time = |due| due <= now && (claim.is_requested() || !self.schedule.is_too_late(due, now));
@@ -124,7 +149,7 @@ impl<'a, H: Holder> Turn<'a, H> {
         self.log("schedule-started", claim, &format!("starts its attempt {attempt}"));
         Occurrence {
             due: system_time(claim.due.unwrap_or_default()),
-            since: claim.last_success.map(system_time),
+            since: claim.since().map(system_time),
             attempt,
         }
     }
@@ -143,6 +168,8 @@ impl<'a, H: Holder> Turn<'a, H> {
         match &result {
             Ok(()) => {
                 record.state = RunState::Succeeded;
+                record.period = record.due.map(|due| (due, record.since()));
+                record.reverted = false;
                 record.last_success = record.due;
                 record.success_due = record.next;
                 self.log("schedule-succeeded", &record, "has succeeded");
@@ -152,6 +179,12 @@ impl<'a, H: Holder> Turn<'a, H> {
             Err(error) => {
                 record.state = RunState::Failed;
                 record.error = error.to_string();
+                if record.attempt >= self.schedule.attempts {
+                    let name = quoted(self.schedule.name());
+                    self.holder.warn(&format!(
+                        "{name} has failed its last attempt, and waits for its next due time"
+                    ));
+                }
             }
         }
 
@@ -207,7 +240,11 @@ impl<'a, H: Holder> Turn<'a, H> {
         }
 
         let bytes = self.holder.read(&format!("{REQUEST_PREFIX}{}", self.schedule.name())).await.ok()??;
-        requested_claim(record, serde_json::from_slice(&bytes).ok()?, self.now())
+        let PendingRequest { request, expires } = serde_json::from_slice(&bytes).ok()?;
+
+        // An operator who was killed could not remove the request.
+        let is_awaited = expires.is_none_or(|expires| self.now() <= expires);
+        requested_claim(record, request, self.now()).filter(|_| is_awaited)
     }
 
     async fn store(&self, record: Record) -> TurnResult {

@@ -94,7 +94,7 @@ impl Multicast {
 fn join_v4(
     group: SocketAddrV4,
     interface: Ipv4Addr,
-    node_socket: &NodeSocket,
+    node_socket: &mut NodeSocket,
 ) -> io::Result<Option<UdpSocket>> {
     let sending = node_socket.options()?;
     if !interface.is_unspecified() {
@@ -103,15 +103,40 @@ fn join_v4(
     sending.set_multicast_ttl_v4(1)?;
     sending.set_multicast_loop_v4(true)?;
 
-    if receives_from_port(node_socket.local(), group.port()) {
-        sending.join_multicast_v4(group.ip(), &interface)?;
-        return Ok(None);
-    }
+    let second = if receives_from_port(node_socket.local(), group.port()) {
+        None
+    } else {
+        let any = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, group.port());
+        Some(shared_socket(if CAN_BIND_GROUP_ADDRESS { group } else { any }.into())?)
+    };
 
-    let any = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, group.port());
-    let socket = shared_socket(if CAN_BIND_GROUP_ADDRESS { group } else { any }.into())?;
-    socket.join_multicast_v4(group.ip(), &interface)?;
-    Ok(Some(socket.into()))
+    let receiver = second.as_ref().unwrap_or(&sending).try_clone()?;
+    receiver.join_multicast_v4(group.ip(), &interface)?;
+    node_socket.group = Some(JoinedGroup { group: *group.ip(), interface, receiver });
+    Ok(second.map(Into::into))
+}
+
+/// The membership in an IPv4 group.
+#[derive(Debug)]
+pub(super) struct JoinedGroup {
+    group: Ipv4Addr,
+    interface: Ipv4Addr,
+    receiver: socket2::Socket,
+}
+
+impl NodeSocket {
+    /// Joins the group again, in case its interface was deleted and created again. The system remembers only the
+    /// interface's index, so it then refuses datagrams to the group, and delivers none.
+    pub(crate) fn rejoin_group(&self) {
+        let (Some(JoinedGroup { group, interface, receiver }), Ok(sending)) = (&self.group, self.options())
+        else {
+            return;
+        };
+
+        // Both calls fail while the interface is missing, and the second also if nothing has changed.
+        let _ = sending.set_multicast_if_v4(interface);
+        let _ = receiver.join_multicast_v4(group, interface);
+    }
 }
 
 fn join_v6(group: SocketAddrV6, interface: u32, node_socket: &NodeSocket) -> io::Result<Option<UdpSocket>> {

@@ -14,8 +14,8 @@ pub(super) struct Arguments {
     /// Divide the experiment's number of runs by this factor; 1 performs all runs
     #[arg(long, default_value_t = 10)]
     one_in: u32,
-    /// Number of members (default: as in the paper)
-    #[arg(long)]
+    /// Number of members (default: as in the paper). At most 10,000, because the memory grows with its square
+    #[arg(long, value_parser = clap::value_parser!(u32).range(..=10_000))]
     members: Option<u32>,
     /// Number of broadcasts for `bimodal` (default: 100,000 divided by --one-in)
     #[arg(long)]

@@ -98,6 +98,8 @@ pub enum WarningId {
     LongWait,
     /// A shard set is open, but the cluster has no voters.
     ShardsWithoutVoters,
+    /// A tag in the agent's file is named like an option, which therefore is not set.
+    MisplacedOption,
     /// The warning was decoded from the output of another release.
     // Serde needs this variant last, and its released discriminant must not change.
     #[default]
@@ -140,6 +142,7 @@ impl WarningId {
             Self::ClusterFull => "cluster-full",
             Self::OtherCluster => "cluster",
             Self::WriteFailed | Self::StateFile => "disk",
+            Self::MisplacedOption => "options",
             Self::Journal => "journal",
             Self::KeyFileUnusable | Self::KeyFileNotUpdated => "key-file",
             Self::OtherFamily | Self::AddressGone => "address",

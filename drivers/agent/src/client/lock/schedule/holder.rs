@@ -12,6 +12,7 @@ use bruit_driver::clock::calendar_nanos;
 use bruit_driver::schedule::{Holder, Occurrence, RequestFailure, Schedule, run_next_blocking};
 use bruit_udp::TaskResult;
 use nix::poll::PollTimeout;
+use rustix::io::Errno;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use super::super::signals::{SignalPipe, not_ignored};
@@ -158,13 +159,22 @@ impl Holder for ProcessHolder<'_> {
     async fn run(&self, occurrence: Occurrence) -> TaskResult {
         self.report(Progress::Running);
         let seconds = |time| unix_seconds(time).to_string();
-        let child = internal::spawn(|| {
-            let mut command = Command::new(&self.command[0]);
-            command.args(&self.command[1..]).stdin(Stdio::null());
-            command.env("BRUIT_DUE", seconds(occurrence.due));
-            command.env("BRUIT_SINCE", occurrence.since.map(seconds).unwrap_or_default());
-            command.env("BRUIT_ATTEMPT", occurrence.attempt.to_string());
-            Ok(command)
+        let spawn = |prefix: &[&str]| {
+            internal::spawn(|| {
+                let mut words = prefix.iter().map(OsString::from).chain(self.command.iter().cloned());
+                let mut command = Command::new(words.next().unwrap_or_default());
+                command.args(words).stdin(Stdio::null());
+                command.env("BRUIT_DUE", seconds(occurrence.due));
+                command.env("BRUIT_SINCE", occurrence.since.map(seconds).unwrap_or_default());
+                command.env("BRUIT_ATTEMPT", occurrence.attempt.to_string());
+                Ok(command)
+            })
+        };
+
+        // Like cron, run a script that lacks `#!`. glibc passes it to the shell by itself, but musl does not.
+        let child = spawn(&[]).or_else(|error| match Errno::from_io_error(&error) {
+            Some(Errno::NOEXEC) => spawn(&["/bin/sh", "-c", r#"exec "$0" "$@""#]),
+            _ => Err(error),
         });
 
         let status = child.map_err(|error| format!("cannot start the command: {error}"))?.wait()?;
