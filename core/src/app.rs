@@ -1,7 +1,7 @@
 //! One interface for application logic that runs in production, in the simulator and in a fuzzer.
 //!
 //! An [`App`] reacts to callbacks, and does everything through their [`Context`]. `bruit::host::Host` runs it in any
-//! event loop, and `bruit_sim::check` runs a cluster of it under faults.
+//! event loop, and `bruit_test::check` runs a cluster of it under faults.
 //!
 //! # Differences between the environments
 //!

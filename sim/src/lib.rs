@@ -1,4 +1,6 @@
-//! Deterministic simulation testing for bruit clusters and for applications built on bruit.
+//! Deterministic simulation testing for bruit itself: its checks, fault generators and scenarios.
+//!
+//! To test an application, depend on [`bruit_test`], which compiles faster. This crate re-exports it.
 //!
 //! A [`Sim`] runs a whole cluster in one process, with a virtual clock, an event queue and a [`network`] that
 //! injects faults. The same seed and the same calls produce the same [trace hash](Sim::trace_hash) on every
@@ -50,40 +52,30 @@
 //!
 //! # Modules
 //!
-//! A module may depend only on the modules above it in this table.
+//! A module may depend only on [`bruit_test`] and on the modules above it in this table.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `base` | process indices, random numbers, hashes, duration parsing and formatting |
-//! | [`network`] | addresses, links, partitions, filters, forged datagrams |
-//! | `process` | [`Process`] and its host (clock, disk, inbox); [`Io`], the I/O interface of a process |
-//! | `kernel` | [`Sim`], [`Cluster`], trace events, operations, the [`Check`] trait |
-//! | [`checks`] | the built-in checks, with their bounds, costs and timelines |
-//! | [`faults`] | fault plans and trials |
+//! | [`checks`] | the built-in checks, with their bounds and costs |
+//! | [`faults`] | the generators of fault plans, and trials |
 //! | [`scenario`], `bytes` | runs described by scenario files or fuzzer input |
-//! | [`shrink`], [`explain`] | minimising and explaining a failing run |
-//! | [`report`] | images and HTML reports of runs |
+//! | [`shrink`] | minimising a failing plan or scenario |
 //! | `playground` | interactive runs in a browser |
-//! | [`testing`] | application testing: [`check`], the [`App`] trait and its [`Context`] |
-//! | `tokio` | tests of Tokio services |
 
-mod base;
 #[doc(hidden)]
 pub mod bytes;
 pub mod checks;
-pub mod explain;
 pub mod faults;
-mod kernel;
-pub mod network;
 #[doc(hidden)]
 pub mod playground;
-mod process;
-pub mod report;
 pub mod scenario;
 pub mod shrink;
-pub mod testing;
+
+use bruit_test::internal::{base, kernel, process};
+
 #[cfg(feature = "tokio")]
-pub mod tokio;
+pub use bruit_test::tokio;
+pub use bruit_test::{explain, network, report, testing};
 
 pub use base::{Index, MILLION, Random, TraceHash, span};
 pub use checks::{Bounds, BroadcastBounds};

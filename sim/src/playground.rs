@@ -25,7 +25,7 @@ use std::sync::Arc;
 use bruit_core::Time;
 use serde::Serialize;
 
-use crate::faults::{Plan, trial};
+use crate::faults::Plan;
 use crate::kernel::Sim;
 pub use address::{Address, Click};
 use frame::Frame;
@@ -65,7 +65,7 @@ fn new_sim(plan: &Plan) -> Sim<Member> {
     let config = plan.base_config();
     let mut sim =
         Sim::with_applier(plan.seed, Arc::new(move |boot, _| Member::new(boot, &config)), Sim::apply_basic);
-    trial::begin(&mut sim, plan).expect(NO_CHECKS);
+    crate::faults::start::begin(&mut sim, plan).expect(NO_CHECKS);
     sim
 }
 

@@ -29,15 +29,6 @@ fn blocks<'a>(text: &'a str, opening: &str) -> Vec<&'a str> {
     text.split(opening.as_str()).skip(1).map(|rest| rest.split("\n```").next().unwrap_or(rest)).collect()
 }
 
-/// Each driver has its own copy of the flag service, because a published example cannot include a file from
-/// another package.
-#[test]
-fn flag_service_example_is_identical_in_both_drivers() {
-    let [udp, tokio] = ["udp/examples/flags", "tokio/examples/flags_tokio"]
-        .map(|example| read(&root().join("drivers").join(example).join("service.rs")));
-    assert_eq!(udp, tokio);
-}
-
 #[test]
 fn code_fragments_in_the_docs_appear_in_the_sources() {
     let mut documents = vec![root().join("README.md")];

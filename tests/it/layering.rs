@@ -186,7 +186,12 @@ fn files_within_module_have_no_import_cycles() {
 
 #[test]
 fn simulator_modules_have_no_import_cycles() {
-    let root = source("sim/src");
+    for root in ["sim/src", "sim/test/src"] {
+        assert_no_import_cycles(&source(root));
+    }
+}
+
+fn assert_no_import_cycles(root: &Path) {
     let names: BTreeSet<String> = modules(&code(&root.join("lib.rs"))).map(String::from).collect();
 
     let mut cycles = Vec::new();

@@ -9,7 +9,7 @@ use Coverage::{Sweep, Test};
 /// The kind of test that makes the code reach a limit.
 #[derive(Clone, Copy, Debug)]
 enum Coverage {
-    /// The simulator's random runs reach the limit, as the named counter in `sim/src/kernel/applied.rs`
+    /// The simulator's random runs reach the limit, as the named counter in `sim/test/src/kernel/applied.rs`
     /// shows.
     Sweep(&'static str),
     /// A test in `core/src` or `tests/it` that asserts the behaviour at the limit.
@@ -38,14 +38,14 @@ const COVERAGE: &[(&str, Coverage)] = &[
     ("PINGS_MAX", Test("a_ping_is_refused_while_too_many_are_in_flight")),
     ("RELAYS_MAX", Test("indirect_probes_beyond_the_limit_are_ignored")),
     ("NAME_RELAYS_MAX", Test("challenge_is_not_relayed_while_too_many_relays_are_pending")),
-    ("RIVALS_TOLD_MAX", Test("duplicate_process_notices_are_limited_per_minute")),
+    ("REPORTED_DUPLICATES_MAX", Test("duplicate_process_notices_are_limited_per_minute")),
     ("TURNS_MAX", Test("full_rate_limiter_rejects_members_until_next_interval")),
     ("members found by multicast", Test("node_joins_through_limited_number_of_responders")),
     ("members found by multicast", Test("waiting_node_ignores_multicast_responses_above_limit")),
     ("members_max", Test("refused_joiner_reports_the_cause_and_joins_after_a_departure")),
     ("members_max", Test("member_table_stops_growing_at_limit")),
     ("tombstones_max", Test("eviction_takes_the_oldest_left_member_before_a_down_member")),
-    ("OBITUARIES_MAX", Test("oldest_failure_report_is_evicted_when_there_are_too_many")),
+    ("FAILURE_REPORTS_MAX", Test("oldest_failure_report_is_evicted_when_there_are_too_many")),
     ("RECENT_JOINERS_MAX", Test("only_latest_joiners_are_kept")),
     ("SUSPICION_AUTHORS_MAX", Test("excess_confirmations_do_not_shorten_the_suspicion_timeout")),
     ("RETURNS_MAX", Test("flap_count_is_halved_after_each_half_life")),
@@ -59,7 +59,7 @@ const COVERAGE: &[(&str, Coverage)] = &[
     ("cached store updates", Test("writing_to_the_store_does_not_evict_cached_broadcasts")),
     ("RANGES_MAX", Test("insert_is_rejected_if_it_would_create_too_many_gaps")),
     ("ABSENT_MAX", Test("oldest_former_member_is_forgotten_when_too_many_are_tracked")),
-    ("ERRANDS_MAX", Test("relay_request_above_limit_is_declined")),
+    ("FORWARD_TASKS_MAX", Test("relay_request_above_limit_is_declined")),
     ("MISSING_MAX", Test("ack_lists_a_bounded_number_of_silent_members")),
     ("repair traffic to one member", Test("repair_responses_use_at_most_quarter_of_rate_limit")),
     ("QUEUE_MAX", Test("full_queue_rejects_transmissions_and_broadcasts")),
@@ -156,7 +156,7 @@ fn the_coverage_table_lists_exactly_the_limits_of_the_core() {
 
 #[test]
 fn every_counter_and_test_in_the_coverage_table_exists() {
-    let counters = read(&path("sim/src/kernel/applied.rs"));
+    let counters = read(&path("sim/test/src/kernel/applied.rs"));
     let mut tests = BTreeSet::new();
     for directory in ["core/src", "tests/it"] {
         collect_tests(&path(directory), &mut tests);

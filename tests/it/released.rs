@@ -5,6 +5,8 @@
 
 #![expect(unused_imports, reason = "an import proves that the path exists")]
 
+mod moved;
+
 use bruit_core::Node;
 use bruit_core::kv::{Cursor, Keys};
 use bruit_driver::{
@@ -136,4 +138,23 @@ fn the_application_interface_keeps_its_paths_in_the_simulator() {
     let _: fn(u64, u64, u64) -> Random = Random::new;
     is_thread_safe::<Context<'_>>();
     assert_eq!([BRUIT_PORT, network::BRUIT_PORT], [Port(0); 2]);
+}
+
+/// Names that the glossary's terms have replaced, and limits that no user can meet.
+mod translated_names {
+    use bruit_core::limits::{
+        CREDIT_MAX, ERRANDS_MAX, FRAGMENTS_MAX, KV_RETURNS_TOLD_MAX, MISSING_MAX, NAME_RELAYS_MAX,
+        OBITUARIES_MAX, REASSEMBLIES_MAX, RECENT_JOINERS_MAX, RELAYS_MAX, RETRANSMIT_MAX, RETURNS_MAX,
+        RIVALS_TOLD_MAX, SENDERS_MIN, TURNS_MAX,
+    };
+    use bruit_core::wire::Frontier;
+    use bruit_core::{Life, Lives, Obituary};
+    use bruit_udp::Obituary as AtTheRoot;
+    use bruit_udp::diagnostics::{Answer, Command, Node};
+    use bruit_udp::membership::Obituary as InItsModule;
+
+    #[test]
+    fn tuple_constructor_keeps_its_name() {
+        assert_eq!(Life(3).0, 3);
+    }
 }

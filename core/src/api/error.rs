@@ -375,7 +375,7 @@ pub enum Rejected {
     /// [`RosterChange::Force`](crate::quorum::RosterChange::Force).
     #[doc(alias = "unverified roster")]
     RosterSleeps(Tally),
-    /// The member has the roster of a different cluster or of an earlier [generation](crate::Life). With
+    /// The member has the roster of a different cluster or of an earlier [generation](crate::Generation). With
     /// leases, such a member cannot become a voter. The member will adopt the current roster within seconds.
     OtherRoster(NodeId),
     /// The only voter cannot give up its vote, because no member could then lead or change the roster.

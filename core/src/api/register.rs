@@ -331,7 +331,7 @@ pub struct ReplicaStatus {
     pub is_admitted: bool,
     /// Whether the member stores its copy. Otherwise it loses the copy at each restart.
     pub has_disk: bool,
-    /// Whether the copy belongs to another [generation](crate::Life).
+    /// Whether the copy belongs to another [generation](crate::Generation).
     pub is_foreign: bool,
     /// The id of the copy's [`History`], or `None` if the member has no copy or runs 0.1.3.
     pub history: Option<u32>,

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::life::Life;
+use crate::api::generation::Generation;
 
 /// What is known about earlier registers. Knowledge only grows, so the greater value wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ impl RegisterUse {
     ///
     /// This is the only special case for that release. It records dropped voters in the generation, and does
     /// not know this fact.
-    pub(crate) const fn implied_by_old_release(generation: Life) -> Self {
+    pub(crate) const fn implied_by_old_release(generation: Generation) -> Self {
         if generation.has_forced_bit() { Self::Possible } else { Self::None }
     }
 }
@@ -31,13 +31,13 @@ impl RegisterUse {
 /// A [`RegisterUse`], with the generation in which it was last confirmed. It holds for that whole origin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UseOfOrigin {
-    pub(crate) generation: Life,
+    pub(crate) generation: Generation,
     pub(crate) level: RegisterUse,
 }
 
 impl UseOfOrigin {
     /// Returns what this fact says about a generation.
-    pub(crate) const fn level_in(self, generation: Life) -> RegisterUse {
+    pub(crate) const fn level_in(self, generation: Generation) -> RegisterUse {
         if self.generation.origin() == generation.origin() { self.level } else { RegisterUse::None }
     }
 }

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::life::Life;
+use crate::api::generation::Generation;
 use crate::api::roster::RosterVersion;
 use crate::wire::{HeldRoster, Profile};
 
@@ -16,7 +16,7 @@ const CHANGES_AHEAD_MAX: u32 = 1 << 16;
 pub(crate) struct RosterRef {
     /// The roster's generation, or `None` if the member runs an old release without generations. A node that
     /// adopts a roster from such a member keeps its own generation.
-    pub(crate) generation: Option<Life>,
+    pub(crate) generation: Option<Generation>,
     pub(crate) version: RosterVersion,
     /// Whether the roster is in effect on the member. A roster loaded from disk is unverified at first.
     pub(crate) is_verified: bool,
@@ -25,7 +25,7 @@ pub(crate) struct RosterRef {
 impl RosterRef {
     /// The value for a member without a roster.
     pub(crate) const NONE: Self =
-        Self { generation: Some(Life::UNKNOWN), version: RosterVersion::NONE, is_verified: false };
+        Self { generation: Some(Generation::UNKNOWN), version: RosterVersion::NONE, is_verified: false };
 
     /// The value for a member that has no roster and runs an old release without generations.
     pub(crate) const NONE_WITHOUT_GENERATION: Self = Self { generation: None, ..Self::NONE };
@@ -35,7 +35,7 @@ impl RosterRef {
         let followed = RosterVersion(profile.roster());
         match profile.roster_extension() {
             Some(HeldRoster { life: generation, version, .. }) => Self {
-                generation: Some(Life(generation)),
+                generation: Some(Generation(generation)),
                 version: RosterVersion(version),
                 is_verified: followed != RosterVersion::NONE,
             },
@@ -84,9 +84,9 @@ impl RosterRef {
         self.is_some() && !self.is_verified
     }
 
-    /// Returns the generation, or `Life::UNKNOWN` if the member runs an old release without generations.
-    pub(crate) fn known_generation(self) -> Life {
-        self.generation.unwrap_or(Life::UNKNOWN)
+    /// Returns the generation, or `Generation::UNKNOWN` if the member runs an old release without generations.
+    pub(crate) fn known_generation(self) -> Generation {
+        self.generation.unwrap_or(Generation::UNKNOWN)
     }
 
     /// Returns whether both rosters belong to the same generation. If a generation is unknown, equal versions
@@ -112,7 +112,7 @@ impl RosterRef {
     }
 
     /// Returns whether both rosters descend from the same first roster. Equal versions also count as a match
-    /// if one of the generations is unknown or was computed by `Life::derived_from`.
+    /// if one of the generations is unknown or was computed by `Generation::derived_from`.
     pub(crate) fn has_same_origin(self, other: Self) -> bool {
         let ours = self.known_generation();
         let theirs = other.known_generation();
@@ -189,7 +189,7 @@ impl RosterRef {
             .unwrap_or_else(|| self.known_generation());
 
         let generation = if generation.is_unknown() && is_verified {
-            Life::derived_from(theirs.version, roster)
+            Generation::derived_from(theirs.version, roster)
         } else {
             generation
         };
@@ -203,14 +203,14 @@ mod tests {
 
     use super::*;
 
-    const STAGING: Life = Life::from_random(1 << 40);
-    const PROD: Life = Life::from_random(2 << 40);
+    const STAGING: Generation = Generation::from_random(1 << 40);
+    const PROD: Generation = Generation::from_random(2 << 40);
 
-    fn verified(generation: Life, version: u32) -> RosterRef {
+    fn verified(generation: Generation, version: u32) -> RosterRef {
         RosterRef { generation: Some(generation), version: RosterVersion(version), is_verified: true }
     }
 
-    fn unverified(generation: Life, version: u32) -> RosterRef {
+    fn unverified(generation: Generation, version: u32) -> RosterRef {
         RosterRef { is_verified: false, ..verified(generation, version) }
     }
 
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn roster_without_a_generation_is_compared_by_version() {
-        let legacy = |version| RosterRef { generation: None, ..verified(Life::UNKNOWN, version) };
+        let legacy = |version| RosterRef { generation: None, ..verified(Generation::UNKNOWN, version) };
         assert!(legacy(9).supersedes(verified(PROD, 8)) && !legacy(8).supersedes(verified(PROD, 8)));
         assert!(verified(PROD, 8).counts_voter(legacy(8)) && verified(PROD, 8).counts_voter(legacy(7)));
         assert!(
@@ -249,7 +249,7 @@ mod tests {
 
     #[test]
     fn rosters_match_by_version_if_one_generation_was_computed_from_content() {
-        let derived = Life::derived_from(RosterVersion(8), b"roster");
+        let derived = Generation::derived_from(RosterVersion(8), b"roster");
         assert!(
             unverified(PROD, 8).supersedes(verified(derived, 8))
                 && !verified(derived, 8).supersedes(unverified(PROD, 8))
@@ -261,7 +261,7 @@ mod tests {
     }
 
     fn any_ref() -> impl Strategy<Value = RosterRef> {
-        let generations = [Life::UNKNOWN, Life(3 << 16), STAGING, PROD, Life(PROD.0 + 1)];
+        let generations = [Generation::UNKNOWN, Generation(3 << 16), STAGING, PROD, Generation(PROD.0 + 1)];
         (prop::sample::select(generations.to_vec()), 0..4_u32, any::<bool>()).prop_map(
             |(generation, version, is_verified)| RosterRef { is_verified, ..verified(generation, version) },
         )

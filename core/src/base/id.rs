@@ -259,7 +259,7 @@ pub enum Slot {
     /// with `election.durable` (rule E5).
     Ballot,
     /// The cluster and member that the other slots belong to, and the generations in which they were written.
-    /// See [`Lives`](crate::Lives).
+    /// See [`Generations`](crate::Generations).
     Life,
     /// A full snapshot of the KV store.
     Kv,

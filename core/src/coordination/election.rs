@@ -42,7 +42,7 @@ use crate::api::boot::{Boot, PLAUSIBLE_ROUND_END, Phase, plausible_clock};
 use crate::api::command::Answer;
 use crate::api::config::{Config, ElectionConfig, ElectionMode};
 use crate::api::error::{ConfigError, Rejected};
-use crate::api::life::Life;
+use crate::api::generation::Generation;
 use crate::api::roster_ref::RosterRef;
 use crate::base::deadlines::{Deadlines, soonest};
 use crate::base::id::{NodeId, Slot, hash64};
@@ -96,7 +96,7 @@ struct Inputs {
     has_joined: bool,
     quorum_state: QuorumState,
     roster: RosterVersion,
-    generation: Life,
+    generation: Generation,
     is_confirmed: bool,
     is_impaired: bool,
 }
@@ -165,7 +165,7 @@ pub(crate) struct Election {
     summary_store: SummaryStore,
     /// The roster version and the generation to which the stored summary of held locks belongs. `inputs` has
     /// the same values, but cannot be used instead, because it is cleared to force a new evaluation.
-    summary_roster: Option<(RosterVersion, Life)>,
+    summary_roster: Option<(RosterVersion, Generation)>,
     prior_state: PriorState,
     /// Whether this process has neither left nor been copied, so that it can still be a founder (rule E25).
     is_in_first_run: bool,
@@ -261,7 +261,7 @@ impl Election {
         let stored_ballot = ballot.written();
         let mut rng = Rng::new(boot.seed, Stream::Election);
         let ticket = rng.next_u64() >> 1;
-        let (stored_lease, history) = StoredLease::restore(boot, &config.election, stored_ballot != 0)?;
+        let (stored_lease, history) = StoredLease::restore(boot, &config.election)?;
         let waits = Waits::new(LeaseSettings::of(&config.election), history, now);
 
         let slot = boot.restored.iter().find(|(slot, _)| *slot == Slot::Locks);

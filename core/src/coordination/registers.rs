@@ -51,7 +51,7 @@ use crate::api::boot::{Boot, Phase};
 use crate::api::command::Answer;
 use crate::api::config::Config;
 use crate::api::error::{ConfigError, Field, Rejected};
-use crate::api::life::Life;
+use crate::api::generation::Generation;
 use crate::api::register_use::{RegisterUse, UseOfOrigin};
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::{NodeId, Slot};
@@ -148,7 +148,7 @@ pub(crate) struct Registers {
     active: Option<Box<ActiveState>>,
     prior_use: PriorUse,
     /// The generation for which the members' records were last searched for earlier registers.
-    searched_generation: Life,
+    searched_generation: Generation,
     /// The seed of the random number generator that is created at the first use.
     seed: u64,
     has_disk: bool,
@@ -160,7 +160,7 @@ pub(crate) struct Registers {
 impl Registers {
     /// Restores whether the cluster has had registers, which a node without the coordination layer keeps too.
     /// `generation` comes from the stored roster.
-    pub(crate) fn restore_use(&mut self, boot: &Boot, generation: Life) -> Result<(), ConfigError> {
+    pub(crate) fn restore_use(&mut self, boot: &Boot, generation: Generation) -> Result<(), ConfigError> {
         let prior_use = PriorUse::restore(boot.slot(Slot::RegisterUse), generation);
         self.prior_use = prior_use.map_err(|slot| ConfigError::Restored { slot })?;
         self.is_supported = true;
@@ -168,7 +168,7 @@ impl Registers {
     }
 
     /// Restores this member's copy, after [`restore_use`](Self::restore_use).
-    pub(crate) fn restore(&mut self, boot: &Boot, generation: Life) -> Result<(), ConfigError> {
+    pub(crate) fn restore(&mut self, boot: &Boot, generation: Generation) -> Result<(), ConfigError> {
         let slots = boot.slot(Slot::Registers).zip(boot.slot(Slot::RegistersLog));
         let mut rng = Rng::new(boot.seed, Stream::Registers);
         self.seed = rng.next_u64();
@@ -214,7 +214,7 @@ impl Registers {
     }
 
     /// Handles evidence of earlier registers, which counts only in its own origin (rule I7).
-    pub(crate) fn on_use_reported(&mut self, fact: UseOfOrigin, generation: Life) {
+    pub(crate) fn on_use_reported(&mut self, fact: UseOfOrigin, generation: Generation) {
         if self.is_supported {
             self.prior_use.learn(generation, fact.level_in(generation));
         }
@@ -224,7 +224,7 @@ impl Registers {
     }
 
     /// Catches up on the members' records after a change of the generation. Later records arrive as signals.
-    pub(crate) fn scan_use_if_generation_changed(&mut self, generation: Life, peers: Peers<'_>) {
+    pub(crate) fn scan_use_if_generation_changed(&mut self, generation: Generation, peers: Peers<'_>) {
         if core::mem::replace(&mut self.searched_generation, generation) != generation {
             let level = peers.register_use(generation);
             self.on_use_reported(UseOfOrigin { generation, level }, generation);

@@ -6,7 +6,7 @@ use super::Node;
 use crate::api::member::Member;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::membership::swim::Obituary;
+use crate::membership::swim::FailureReport;
 
 impl Node {
     /// Returns the members in the local view, ordered by id.
@@ -88,7 +88,7 @@ impl Node {
     ///
     /// Reports are kept for the last 64 failures.
     #[must_use]
-    pub fn why_down(&self, id: NodeId) -> Option<&Obituary> {
+    pub fn why_down(&self, id: NodeId) -> Option<&FailureReport> {
         self.subsystems.membership.members.why_down(id)
     }
 

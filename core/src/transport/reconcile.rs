@@ -46,7 +46,7 @@ pub(crate) use crate::wire::TABLES;
 /// The table id of member records.
 pub(crate) const MEMBERS: u8 = 0;
 /// The table id of member map versions, keyed by owner (rule D2).
-pub(crate) const FRONTIERS: u8 = 1;
+pub(crate) const MAP_VERSIONS: u8 = 1;
 /// The table id of the broadcast's high-water marks, keyed by origin (rule C3).
 pub(crate) const MARKS: u8 = 2;
 /// The table id of the KV store (rule D9). Its root hash is sent after those of the other tables, and only if

@@ -152,7 +152,7 @@ pub(super) const VALIDATED: &str = "the record was validated when it was decoded
 /// The record extension that identifies a member's roster, even while the roster is unverified (rule E17).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeldRoster {
-    /// The [generation](crate::Life) of the roster, or 0 if unknown.
+    /// The [generation](crate::Generation) of the roster, or 0 if unknown.
     pub life: u64,
     /// The version of the roster.
     pub version: u32,

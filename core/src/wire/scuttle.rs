@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use super::codec::{Body, Put, Reader};
 use super::error::DecodeError;
-use super::sizes::{FRONTIER_BYTES, PULL_BYTES};
+use super::sizes::{MAP_VERSION_BYTES, PULL_BYTES};
 use crate::base::id::NodeId;
 use crate::base::limits::KEY_BYTES_MAX;
 
@@ -18,9 +18,8 @@ pub struct Frontiers<'a> {
 }
 
 /// The version that a replica of a member map has reached.
-#[doc(alias = "map version")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Frontier {
+pub struct MapVersion {
     /// The member that writes the map.
     pub owner: NodeId,
     /// The owner's epoch when it wrote the map.
@@ -51,22 +50,22 @@ pub struct Position {
 }
 
 impl<'a> Frontiers<'a> {
-    /// Wraps the map versions that [`Frontier::put`] has written to `bytes`.
+    /// Wraps the map versions that [`MapVersion::put`] has written to `bytes`.
     #[must_use]
     pub const fn of(bytes: &'a [u8]) -> Self {
         Self { bytes }
     }
 
     /// Iterates over the map versions.
-    pub fn iter(self) -> impl Iterator<Item = Frontier> + 'a {
-        self.bytes.chunks_exact(FRONTIER_BYTES).map(|chunk| {
+    pub fn iter(self) -> impl Iterator<Item = MapVersion> + 'a {
+        self.bytes.chunks_exact(MAP_VERSION_BYTES).map(|chunk| {
             let [owner, epoch, version, sum] = read_u64s(chunk);
-            Frontier { owner: NodeId(owner), epoch, version, sum }
+            MapVersion { owner: NodeId(owner), epoch, version, sum }
         })
     }
 }
 
-impl Frontier {
+impl MapVersion {
     /// Appends the encoded map version to `out`.
     pub fn put(&self, out: &mut Vec<u8>) {
         for field in [self.owner.0, self.epoch, self.version, self.sum] {
@@ -117,7 +116,7 @@ fn read_list<'a>(mut body: Reader<'a>, len: usize) -> Result<&'a [u8], DecodeErr
 
 impl<'a> Body<'a> for Frontiers<'a> {
     fn decode(body: Reader<'a>) -> Result<Self, DecodeError> {
-        read_list(body, FRONTIER_BYTES).map(Self::of)
+        read_list(body, MAP_VERSION_BYTES).map(Self::of)
     }
 
     fn encode(&self, out: &mut Vec<u8>) {

@@ -142,7 +142,7 @@ pub(crate) const RUN_BYTES: usize = 8 + 8 + 8 + 8;
 /// The size of a `Request` message without its ranges of message ids: tag, length, age, flags, fragments.
 pub(crate) const REQUEST_BYTES: usize = MESSAGE_BYTES + 4 + 1 + 16;
 /// One map version: owner, epoch, version, fingerprint.
-pub(crate) const FRONTIER_BYTES: usize = 4 * 8;
+pub(crate) const MAP_VERSION_BYTES: usize = 4 * 8;
 /// The size of one entry of a Pull message: owner, epoch, floor, version.
 pub(crate) const PULL_BYTES: usize = 4 * 8;
 /// The maximum number of ranges of missing broadcasts that a `State` lists. A flag indicates further ranges.

@@ -247,7 +247,7 @@ fn check_queries(golden: &mut GoldenChecker) {
 #[rustfmt::skip]
 fn check_maps_and_rosters(golden: &mut GoldenChecker) {
     let mut bytes = Vec::new();
-    Frontier { owner: NodeId(1), epoch: 2, version: 3, sum: 4 }.put(&mut bytes);
+    MapVersion { owner: NodeId(1), epoch: 2, version: 3, sum: 4 }.put(&mut bytes);
     golden.check(Frontiers::of(&bytes), "frontiers n1:2:3", "50 2000 0100000000000000 0200000000000000 0300000000000000 0400000000000000");
 
     bytes.clear();

@@ -33,7 +33,7 @@ use std::time::Duration;
 pub(crate) use bruit_driver::health as warnings;
 use bruit_driver::metrics::gauges::QueueUsage;
 pub(crate) use bruit_driver::metrics::{Metric, Metrics, prometheus};
-use bruit_udp::core::{Node, NodeId, Obituary, Time};
+use bruit_udp::core::{FailureReport, Node, NodeId, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::base::bytes::Bytes;
@@ -557,16 +557,16 @@ pub(crate) struct DownReasonView {
 }
 
 impl DownReasonView {
-    pub(crate) fn of(node: &Node, id: NodeId, obituary: &Obituary, now: Time) -> Self {
+    pub(crate) fn of(node: &Node, id: NodeId, report: &FailureReport, now: Time) -> Self {
         let ago = |at: Time| millis(now.since(at));
         Self {
             member: node_label(node, id),
-            incarnation: obituary.incarnation.to_string(),
-            declared_by: node_label(node, obituary.author),
-            declared_ms_ago: ago(obituary.declared),
-            suspected_ms_ago: obituary.suspected.map(ago),
-            suspected_by: obituary.suspected_by.iter().map(|id| node_label(node, *id)).collect(),
-            heard_ms_ago: obituary.last_heard.map(ago),
+            incarnation: report.incarnation.to_string(),
+            declared_by: node_label(node, report.author),
+            declared_ms_ago: ago(report.declared),
+            suspected_ms_ago: report.suspected.map(ago),
+            suspected_by: report.suspected_by.iter().map(|id| node_label(node, *id)).collect(),
+            heard_ms_ago: report.last_heard.map(ago),
             probation_ms: probation::left_ms(node, id, now),
         }
     }

@@ -52,8 +52,12 @@ pub use bruit_udp::{
     Admin, Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, Layers, LiveViews, Lock,
     Member, Message, Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request,
     Responses, Run, Schedule, Shard, ShardSet, ShardTasks, Shards, Singleton, SingletonTask, TaskResult,
-    Views, coordination, core, data, diagnostics, errors, host, membership, messaging, settings, transport,
+    Views, coordination, data, diagnostics, errors, host, membership, messaging, settings, transport,
 };
+// Rustdoc would show every hidden name of the core if it were inlined.
+#[cfg(feature = "udp")]
+#[doc(no_inline)]
+pub use bruit_udp::core;
 
 /// The Tokio driver. Its API mirrors the blocking driver at the crate root.
 ///

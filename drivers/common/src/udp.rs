@@ -74,8 +74,6 @@ pub mod exports {
     pub use bruit_core::election::Leadership;
     pub use bruit_core::kv::{Change as KvChange, Entry as KvEntry};
     pub use bruit_core::locks::{LockLine, LockState};
-    #[doc(hidden)]
-    pub use bruit_core::quorum::QuorumState as Standing;
     pub use bruit_core::quorum::{
         NodeStatus, QuorumState, Reason, Roster, RosterChange, RosterVersion, Rule, Seat,
     };
@@ -87,11 +85,13 @@ pub mod exports {
     pub use bruit_core::store::{Change, Holding, Snapshot, Value};
     pub use bruit_core::{
         Admission, AdmissionPolicy, Answer, Broadcast, BroadcastConfig, Command, Config, ConfigError,
-        ElectionConfig, ElectionMode, Expect, ExtendedConfig, ExtendedElectionConfig, Incarnation, Key,
-        KeyId, Keyring, Layers, Member, MemberChange, MemberState, MembershipConfig, MessageId, Node, NodeId,
-        Notice, Obituary, Phase, PingId, Placement, Query, QuorumConfig, Readiness, RegistersConfig,
-        Rejected, Reply, Route, Slot, Stats, StoreConfig, Tags, Time, Version, Write,
+        ElectionConfig, ElectionMode, Expect, ExtendedConfig, ExtendedElectionConfig, FailureReport,
+        Incarnation, Key, KeyId, Keyring, Layers, Member, MemberChange, MemberState, MembershipConfig,
+        MessageId, Node, NodeId, Notice, Phase, PingId, Placement, Query, QuorumConfig, Readiness,
+        RegistersConfig, Rejected, Reply, Route, Slot, Stats, StoreConfig, Tags, Time, Version, Write,
     };
+    #[doc(hidden)]
+    pub use bruit_core::{Obituary, quorum::QuorumState as Standing};
 
     pub use crate::base::clock::Clock;
     pub use crate::base::trouble::Trouble;
@@ -153,9 +153,11 @@ macro_rules! public_names {
 
         /// The details of members, and snapshots of the membership.
         pub mod membership {
+            #[doc(hidden)]
+            pub use $crate::udp::exports::Obituary;
             #[doc(inline)]
             pub use $crate::udp::exports::{
-                Admission, Incarnation, LeftForGood, LiveView, MemberChange, MemberState, Obituary,
+                Admission, FailureReport, Incarnation, LeftForGood, LiveView, MemberChange, MemberState,
                 Placement, Route, Source, Tags, View,
             };
         }
@@ -197,12 +199,15 @@ macro_rules! public_names {
             };
         }
 
-        /// Counters, status, tracing, and low-level access to the node.
+        /// Counters, status and tracing.
         pub mod diagnostics {
+            // The core documents these.
+            #[doc(no_inline)]
+            pub use $crate::udp::exports::{Answer, Command, Node};
             #[doc(inline)]
             pub use $crate::udp::exports::{
-                Answer, Clock, Command, Direction, DriverStats, HealthWarning, Metric, Node, Phase, PingId,
-                Slot, Stats, Status, Time, Traced, WarningId,
+                Clock, Direction, DriverStats, HealthWarning, Metric, Phase, PingId, Slot, Stats, Status,
+                Time, Traced, WarningId,
             };
         }
 

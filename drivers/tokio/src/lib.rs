@@ -71,7 +71,7 @@
 //!
 //! Do not pause Tokio's test clock. Timeouts would follow it, but the node uses the operating system's clock.
 //!
-//! `bruit_sim::tokio::check` runs an application under simulated faults. For another simulator,
+//! `bruit_test::tokio::check` runs an application under simulated faults. For another simulator,
 //! such as turmoil, implement [`Runtime`] and call [`use_runtime`].
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "drivers are built on std, and one spelling reads better")]

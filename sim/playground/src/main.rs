@@ -9,11 +9,11 @@ use bruit_playground::{PAGE_MAX, pack};
 
 const TARGET: &str = "wasm32-unknown-unknown";
 const FRAME: &str = include_str!("../page/page.html");
-const STYLE: &str = concat!(include_str!("../../src/report/page.css"), include_str!("../page/page.css"));
+const STYLE: &str = concat!(include_str!("../../test/src/report/page.css"), include_str!("../page/page.css"));
 const UNPACK: &str = include_str!("../page/unpack.js");
 const EXAMPLE: &str = include_str!("../../tests/playground/example.rs");
 const PROGRAM: &str = concat!(
-    include_str!("../../src/report/draw.js"),
+    include_str!("../../test/src/report/draw.js"),
     include_str!("../page/ask.js"),
     include_str!("../page/map.js"),
     include_str!("../page/page.js"),

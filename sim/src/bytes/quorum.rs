@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use bruit_core::quorum::{NodeStatus, QuorumState, Roster, RosterChange, RosterVersion, Rule, Seat};
 use bruit_core::wire::{self, Candidacy, Header, HeldRoster, Message, RosterAsk, RosterPart};
-use bruit_core::{Command, Config, Event, Life, Node, NodeId, Outbox, Time, virtual_addr};
+use bruit_core::{Command, Config, Event, Generation, Node, NodeId, Outbox, Time, virtual_addr};
 
 use super::choices::Choices;
 use super::group::{self, CLUSTER, Group, MEMBERS, dispatch};
@@ -27,7 +27,7 @@ pub fn quorum(bytes: &[u8]) {
         now,
         out: Outbox::new(),
         version: RosterVersion::NONE,
-        generation: Life::UNKNOWN,
+        generation: Generation::UNKNOWN,
         offered: Vec::new(),
     };
 
@@ -42,7 +42,7 @@ struct Harness {
     now: Time,
     out: Outbox,
     version: RosterVersion,
-    generation: Life,
+    generation: Generation,
     /// The encoded roster that the peers offer.
     offered: Vec<u8>,
 }

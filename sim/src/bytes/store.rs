@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bruit_core::wire::Part;
 use bruit_core::wire::{
-    self, Content, ForwardTask, Frontier, Frontiers, Header, Item, Message, Position, Publish, Pull,
+    self, Content, ForwardTask, Frontiers, Header, Item, MapVersion, Message, Position, Publish, Pull,
     SegmentWriter,
 };
 use bruit_core::{
@@ -93,7 +93,7 @@ impl Harness {
         let mut list = Vec::new();
         match choices.byte() % 4 {
             0 => {
-                Frontier { owner, epoch, version: number(choices, 40), sum: choices.next_u64() }
+                MapVersion { owner, epoch, version: number(choices, 40), sum: choices.next_u64() }
                     .put(&mut list);
                 Message::from(Frontiers::of(&list)).encode(&mut body);
             }

@@ -22,7 +22,7 @@ pub(super) use tokens::{TokenHistory, Tokens, record_token};
 
 use bruit_core::admin::{AdminOp, AdminRequest};
 use bruit_core::quorum::{Roster, RosterChange};
-use bruit_core::{Command, ElectionMode, Life};
+use bruit_core::{Command, ElectionMode, Generation};
 
 use super::Exemption;
 use super::context::CheckContext;
@@ -62,9 +62,9 @@ pub(super) fn token(index: Index, cx: &CheckContext<'_>) -> Option<u64> {
     cx.node(index)?.election().token(cx.nodes.local_now(index))
 }
 
-/// Returns the generation of a process's roster. Releases without generations report `Life::UNKNOWN`.
-pub(super) fn generation_of(index: Index, cx: &CheckContext<'_>) -> Life {
-    cx.node(index).map_or(Life::UNKNOWN, |node| node.quorum().life())
+/// Returns the generation of a process's roster. Releases without generations report `Generation::UNKNOWN`.
+pub(super) fn generation_of(index: Index, cx: &CheckContext<'_>) -> Generation {
+    cx.node(index).map_or(Generation::UNKNOWN, |node| node.quorum().life())
 }
 
 /// Returns the roster change that a command requests.

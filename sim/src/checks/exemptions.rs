@@ -31,9 +31,9 @@ exemptions! {
         /// A spoofer has sent a lock message, such as a grant in place of the leader.
         ForgedGrant: "nobody forges datagrams",
         /// A member has led under a roster whose successor one of its voters had lost with its disk.
-        OutdatedRoster: "can cause a second leader** during a partition, if the roster has changed",
+        OutdatedRoster: "During a partition, it could adopt an outdated roster",
         /// Voters trust their disks, but most of them have lost theirs (rule E25).
-        LostFounders: "If most voters lose their directories, stop all members before you restart those voters",
+        LostFounders: "if most voters lose their directories, stop all members before you restart those voters",
         /// A voter has restarted without its promises since the earlier token was issued (rule E5).
         ForgottenPromises: "Voters that restart have [persisted their votes]",
         /// The member has resumed from a snapshot, so its copy shares the boot of its original.
@@ -66,7 +66,7 @@ exemptions! {
         /// A spoofer may have acknowledged the message in place of the receiver.
         ForgedAck: "nobody forges datagrams",
         /// The process has started from an earlier content of its disk.
-        RestoredBackup: "A member that has the value keeps running, or restarts with its disk",
+        RestoredBackup: "one member that has it keeps running or restarts with its disk",
         /// An attacker has replayed a datagram that names no receiver.
         UnaddressedReplay: "except for multicast datagrams",
         /// An operator has requested a recovery of the registers.
@@ -90,7 +90,7 @@ exemptions! {
         /// A forced roster has dropped a voter or a replica, and no recovery has settled that.
         ForcedRoster: "They still need a majority of the previous voters, or a [recovery]",
         /// A roster was forced while an earlier release ran, and no registers have been stored yet (rule I7).
-        OldReleaseForce: "Beside an earlier release, a force can make unused registers need one too",
+        OldReleaseForce: "a force can require that recovery even though no register was ever written",
         /// A member has stored the registers of a cluster that was created separately.
         OtherGeneration: "replaces no copy until an operator chooses it",
         /// An operator has removed a voter with the command that does not wait for evidence.

@@ -10,8 +10,9 @@ use bruit_core::{
 
 use crate::base::{Index, MILLION};
 use crate::kernel::{Cluster, have_equal_kv};
-use crate::network::{Counters, Link, Loss, Topology};
+use crate::network::{Counters, Link, Loss};
 use crate::process::{Process, Status};
+use bruit_test::internal::Topology;
 
 /// The cluster state that checks inspect in addition to trace events.
 ///

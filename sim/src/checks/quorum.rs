@@ -6,19 +6,22 @@ mod majority_only;
 mod roster_notices;
 mod votes;
 
-pub(super) use generations::Lives;
+pub(super) use generations::Generations;
 pub(super) use kept_changes::KeptChanges;
 pub(super) use majority_only::MajorityOnly;
 pub(super) use roster_notices::RosterNotices;
 pub(super) use votes::Votes;
 
-use bruit_core::Life;
+use bruit_core::Generation;
 use bruit_core::quorum::RosterVersion;
 
 /// Returns whether two rosters belong to the same cluster, which normally means that they descend from the
 /// same first roster. If either generation number was derived from the roster itself (its highest bit is 0),
 /// equal roster versions also suffice (rule E17).
-pub(super) const fn is_same_cluster(one: (Life, RosterVersion), other: (Life, RosterVersion)) -> bool {
+pub(super) const fn is_same_cluster(
+    one: (Generation, RosterVersion),
+    other: (Generation, RosterVersion),
+) -> bool {
     let is_derived = (one.0.0 & other.0.0) >> 63 == 0;
     one.0.origin() == other.0.origin() || is_derived && one.1.bits() == other.1.bits()
 }

@@ -13,3 +13,6 @@ pub(super) use codec::Codec;
 pub(super) use conservation::Conservation;
 pub(super) use send_rate::SendRate;
 pub(super) use silence::Silence;
+
+#[cfg(test)]
+mod tests;

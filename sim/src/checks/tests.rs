@@ -15,7 +15,8 @@ use crate::scenario::{self, Scenario};
 /// Returns the path and text of the source files of the checks, the kernel and the oracle.
 fn sources() -> Vec<(PathBuf, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut directories = vec![root.join("checks"), root.join("kernel"), root.join("faults/oracle")];
+    let mut directories =
+        vec![root.join("checks"), root.join("../test/src/kernel"), root.join("faults/oracle")];
     let mut found = Vec::new();
 
     while let Some(directory) = directories.pop() {
@@ -53,6 +54,8 @@ fn every_check_has_a_test_in_which_it_detects_a_violation() {
 
 #[test]
 fn every_check_is_documented() {
+    assert_eq!(super::promises().find(|(_, promise)| promise.is_empty()), None);
+
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/internals/checks.md");
     let page = fs::read_to_string(page).expect("the list of checks can be read");
     let missing: Vec<&str> =

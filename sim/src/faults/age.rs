@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::basic::{self, Size};
 use super::churn::{Churn, SETTLE_TIME, WAVE_SIZE};
-use super::{Act, DELAY, Kind, Plan, mixed};
+use super::{Act, DELAY, Kind, Plan, pieces};
 use crate::base::{Index, Random};
 use crate::kernel::{Assertion, Op};
 use crate::network::{InFlight, Link, NetworkConfig, Partition};
@@ -39,22 +39,22 @@ pub(super) fn plan(seed: u64) -> Plan {
         plan.epochs = Epochs::Clock;
     }
 
-    churn.at_start(Op::HealQuorumFirst);
+    at_start(&mut churn, Op::HealQuorumFirst);
     if has_leases {
-        churn.enable_leases();
+        enable_leases(&mut churn);
     }
-    churn.age();
+    age(&mut churn);
 
     // The voters stay, because the roster's addresses are seeds too.
     if !has_leases {
-        churn.replace_residents();
+        replace_residents(&mut churn);
     }
-    churn.expect_healing(&plan.config());
+    expect_healing(&mut churn, &plan.config());
     if plan.broadcast.history == History::SinceJoin {
-        churn.expect_repair(&plan.config());
+        expect_repair(&mut churn, &plan.config());
     }
 
-    churn.hand_over_to(&mut plan);
+    hand_over_to(churn, &mut plan);
     plan
 }
 
@@ -92,146 +92,144 @@ fn healing_time(config: &Config) -> Duration {
     config.membership.heal_interval * 33 / 10 + estimate.suspicion_min + estimate.spread * 2
 }
 
-impl Churn {
-    fn at_start(&mut self, op: Op) {
-        self.acts.push(Act { at: Duration::ZERO, op });
-    }
+fn at_start(churn: &mut Churn, op: Op) {
+    churn.acts.push(Act { at: Duration::ZERO, op });
+}
 
-    fn set(&mut self, setting: &str, value: Value) {
-        self.at_start(Op::Set { setting: setting.to_owned(), value });
-    }
+fn set(churn: &mut Churn, setting: &str, value: Value) {
+    at_start(churn, Op::Set { setting: setting.to_owned(), value });
+}
 
-    fn expect(&mut self, that: Assertion, within: Duration) {
-        self.act(Op::Expect { that, within });
-        self.now += within;
-    }
+fn expect(churn: &mut Churn, that: Assertion, within: Duration) {
+    churn.act(Op::Expect { that, within });
+    churn.now += within;
+}
 
-    fn enable_leases(&mut self) {
-        self.set("election.mode", json!("lease"));
-        self.set("election.durable", json!(true));
-        self.at_start(Op::NameVoters { voters: FOUNDERS });
-        self.at_start(Op::NewCluster);
-        if self.random.chance(600_000) {
-            self.act(Op::OpenShards { name: "jobs".to_owned(), count: 8, min_members: 1, ttl: None });
+fn enable_leases(churn: &mut Churn) {
+    set(churn, "election.mode", json!("lease"));
+    set(churn, "election.durable", json!(true));
+    at_start(churn, Op::NameVoters { voters: FOUNDERS });
+    at_start(churn, Op::NewCluster);
+    if churn.random.chance(600_000) {
+        churn.act(Op::OpenShards { name: "jobs".to_owned(), count: 8, min_members: 1, ttl: None });
+    }
+}
+
+/// Sets small limits, and passes at least three times as many names as the member table holds.
+fn age(churn: &mut Churn) {
+    let has_wave = churn.random.chance(400_000);
+    let members_max = SPARE_MEMBERS + if has_wave { WAVE_SIZE } else { FOUNDERS * 2 };
+    let tombstones_max = 1 << churn.random.below(5);
+    set(churn, "membership.members_max", json!(members_max));
+    set(churn, "membership.tombstones_max", json!(tombstones_max));
+    set(churn, "broadcast.cache_bytes_max", json!(CACHE_BYTES));
+    set(churn, "broadcast.pending_bytes_max", json!(CACHE_BYTES / 2));
+
+    // Each retention time exceeds the longest absence of a member, as the manual requires.
+    for setting in ["membership.forget_after", "store.grace", "store.kv_grace"] {
+        if churn.random.chance(400_000) {
+            let seconds = churn.random.between(200, 300);
+            set(churn, setting, json!(format!("{seconds}s")));
         }
     }
 
-    /// Sets small limits, and passes at least three times as many names as the member table holds.
-    fn age(&mut self) {
-        let has_wave = self.random.chance(400_000);
-        let members_max = SPARE_MEMBERS + if has_wave { WAVE_SIZE } else { FOUNDERS * 2 };
-        let tombstones_max = 1 << self.random.below(5);
-        self.set("membership.members_max", json!(members_max));
-        self.set("membership.tombstones_max", json!(tombstones_max));
-        self.set("broadcast.cache_bytes_max", json!(CACHE_BYTES));
-        self.set("broadcast.pending_bytes_max", json!(CACHE_BYTES / 2));
+    let entries = members_max + tombstones_max;
+    churn.turn_over(entries);
+    if has_wave {
+        churn.wave();
+    }
+    if churn.random.chance(600_000) {
+        absence(churn, entries);
+    } else {
+        churn.turn_over(entries);
+    }
+    churn.turn_over(entries);
+    expect(churn, Assertion::AllKnowAll, SETTLE_TIME);
+}
 
-        // Each retention time exceeds the longest absence of a member, as the manual requires.
-        for setting in ["membership.forget_after", "store.grace", "store.kv_grace"] {
-            if self.random.chance(400_000) {
-                let seconds = self.random.between(200, 300);
-                self.set(setting, json!(format!("{seconds}s")));
-            }
-        }
+/// Pauses or isolates a member while `names` others pass. It returns with an outdated table, to members
+/// that may have evicted it.
+fn absence(churn: &mut Churn, names: u32) {
+    let node = churn.start_job();
+    let witness = churn.start_job();
+    churn.now += SPREAD_TIME;
 
-        let entries = members_max + tombstones_max;
-        self.turn_over(entries);
-        if has_wave {
-            self.wave();
-        }
-        if self.random.chance(600_000) {
-            self.absence(entries);
-        } else {
-            self.turn_over(entries);
-        }
-        self.turn_over(entries);
-        self.expect(Assertion::AllKnowAll, SETTLE_TIME);
+    let at = churn.now;
+    churn.now += Op::PERIOD_MIN;
+    churn.end_job(witness);
+    churn.turn_over(names);
+    if churn.random.chance(500_000) {
+        churn.acts.push(Act { at, op: isolation(node, churn.now - at) });
+    } else {
+        let release = pieces::release(&mut churn.random);
+        churn.acts.push(Act { at, op: Op::Pause { node } });
+        churn.act(Op::Resume { node, release });
     }
 
-    /// Pauses or isolates a member while `names` others pass. It returns with an outdated table, to members
-    /// that may have evicted it.
-    fn absence(&mut self, names: u32) {
-        let node = self.start_job();
-        let witness = self.start_job();
-        self.now += SPREAD_TIME;
+    expect(churn, Assertion::AllKnowAll, SETTLE_TIME);
+    churn.act(broadcast(node, 1));
+    churn.now += SPREAD_TIME;
+    churn.end_job(node);
+}
 
-        let at = self.now;
-        self.now += Op::PERIOD_MIN;
-        self.end_job(witness);
-        self.turn_over(names);
-        if self.random.chance(500_000) {
-            self.acts.push(Act { at, op: isolation(node, self.now - at) });
-        } else {
-            let release = mixed::release(&mut self.random);
-            self.acts.push(Act { at, op: Op::Pause { node } });
-            self.act(Op::Resume { node, release });
-        }
+/// Replaces the long-lived members. Their addresses stay unused, so the successors have only dead seeds.
+fn replace_residents(churn: &mut Churn) {
+    let successors = (0..FOUNDERS).map(|_| churn.start_job()).collect();
+    expect(churn, Assertion::AllKnowAll, SPREAD_TIME);
 
-        self.expect(Assertion::AllKnowAll, SETTLE_TIME);
-        self.act(broadcast(node, 1));
-        self.now += SPREAD_TIME;
-        self.end_job(node);
+    for node in core::mem::replace(&mut churn.residents, successors) {
+        churn.act(Op::Depart { node, within: churn.leave_time });
+        churn.now += churn.leave_time;
     }
+}
 
-    /// Replaces the long-lived members. Their addresses stay unused, so the successors have only dead seeds.
-    fn replace_residents(&mut self) {
-        let successors = (0..FOUNDERS).map(|_| self.start_job()).collect();
-        self.expect(Assertion::AllKnowAll, SPREAD_TIME);
+fn expect_healing(churn: &mut Churn, config: &Config) {
+    let node = churn.residents[churn.random.position(churn.residents.len())];
+    churn.act(isolation(node, PARTITION_TIME));
+    churn.now += PARTITION_TIME;
+    expect(churn, Assertion::AllKnowAll, healing_time(config));
+}
 
-        for node in core::mem::replace(&mut self.residents, successors) {
-            self.act(Op::Depart { node, within: self.leave_time });
-            self.now += self.leave_time;
-        }
+/// Lets an isolated member miss a third of a cache. The sender departs, so only the caches can repair that.
+fn expect_repair(churn: &mut Churn, config: &Config) {
+    let node = churn.arrive();
+    let sender = churn.arrive();
+    expect(churn, Assertion::AllKnowAll, SPREAD_TIME);
+
+    let count = CACHE_BYTES / 3 / MESSAGE_BYTES;
+    churn.act(isolation(node, PARTITION_TIME));
+
+    // One message per second, because a burst can exceed `pending_bytes_max`.
+    for second in 0..count {
+        let at = churn.now + Duration::from_secs(second.into());
+        churn.acts.push(Act { at, op: broadcast(sender, 1) });
     }
+    churn.now += PARTITION_TIME - SPREAD_TIME;
+    churn.end_job(sender);
 
-    fn expect_healing(&mut self, config: &Config) {
-        let node = self.residents[self.random.position(self.residents.len())];
-        self.act(isolation(node, PARTITION_TIME));
-        self.now += PARTITION_TIME;
-        self.expect(Assertion::AllKnowAll, healing_time(config));
+    churn.now += SPREAD_TIME;
+    expect(churn, Assertion::Delivered { node, count: count.into() }, healing_time(config) + SPREAD_TIME);
+    churn.end_job(node);
+    churn.now += SPREAD_TIME;
+}
+
+/// Gives the faults and the load of a basic plan to the members that remain.
+fn hand_over_to(mut churn: Churn, plan: &mut Plan) {
+    while churn.residents.len() < plan.nodes as usize {
+        let node = churn.arrive();
+        churn.residents.push(node);
     }
+    expect(&mut churn, Assertion::AllKnowAll, SPREAD_TIME);
 
-    /// Lets an isolated member miss a third of a cache. The sender departs, so only the caches can repair that.
-    fn expect_repair(&mut self, config: &Config) {
-        let node = self.arrive();
-        let sender = self.arrive();
-        self.expect(Assertion::AllKnowAll, SPREAD_TIME);
+    let mut renumber = |node: &mut Index| {
+        *node = churn.residents[node.get()];
+        true
+    };
+    plan.stay_down.retain_mut(&mut renumber);
+    plan.acts.retain_mut(|act| act.op.retain_members(&mut renumber));
+    plan.nodes = FOUNDERS;
 
-        let count = CACHE_BYTES / 3 / MESSAGE_BYTES;
-        self.act(isolation(node, PARTITION_TIME));
-
-        // One message per second, because a burst can exceed `pending_bytes_max`.
-        for second in 0..count {
-            let at = self.now + Duration::from_secs(second.into());
-            self.acts.push(Act { at, op: broadcast(sender, 1) });
-        }
-        self.now += PARTITION_TIME - SPREAD_TIME;
-        self.end_job(sender);
-
-        self.now += SPREAD_TIME;
-        self.expect(Assertion::Delivered { node, count: count.into() }, healing_time(config) + SPREAD_TIME);
-        self.end_job(node);
-        self.now += SPREAD_TIME;
-    }
-
-    /// Gives the faults and the load of a basic plan to the members that remain.
-    fn hand_over_to(mut self, plan: &mut Plan) {
-        while self.residents.len() < plan.nodes as usize {
-            let node = self.arrive();
-            self.residents.push(node);
-        }
-        self.expect(Assertion::AllKnowAll, SPREAD_TIME);
-
-        let mut renumber = |node: &mut Index| {
-            *node = self.residents[node.get()];
-            true
-        };
-        plan.stay_down.retain_mut(&mut renumber);
-        plan.acts.retain_mut(|act| act.op.retain_members(&mut renumber));
-        plan.nodes = FOUNDERS;
-
-        let network = core::mem::replace(&mut plan.network, NetworkConfig::uniform(Link::with_delay(DELAY)));
-        self.act(Op::Network { network });
-        self.prepend_to(plan);
-    }
+    let network = core::mem::replace(&mut plan.network, NetworkConfig::uniform(Link::with_delay(DELAY)));
+    churn.act(Op::Network { network });
+    churn.prepend_to(plan);
 }

@@ -15,21 +15,19 @@ pub(super) struct LimitProbe(Rc<RefCell<Applied>>);
 
 impl LimitProbe {
     /// Adds this probe's counts to the simulator's counts in `applied`.
-    pub(super) fn add_to(&self, applied: Applied) -> Applied {
+    pub(super) fn add_to(&self, mut applied: Applied) -> Applied {
         let counts = self.0.borrow();
-        Applied {
-            kv_writes: counts.kv_writes,
-            limit_cache_bytes: counts.limit_cache_bytes,
-            limit_pending_bytes: counts.limit_pending_bytes,
-            limit_quota: counts.limit_quota,
-            limit_quota_after_merge: counts.limit_quota_after_merge,
-            limit_kv_latest_slot: counts.limit_kv_latest_slot,
-            limit_member_locks: counts.limit_member_locks,
-            limit_leader_locks: counts.limit_leader_locks,
-            limit_lock_tokens: counts.limit_lock_tokens,
-            limit_queries: counts.limit_queries,
-            ..applied
-        }
+        applied.kv_writes = counts.kv_writes;
+        applied.limit_cache_bytes = counts.limit_cache_bytes;
+        applied.limit_pending_bytes = counts.limit_pending_bytes;
+        applied.limit_quota = counts.limit_quota;
+        applied.limit_quota_after_merge = counts.limit_quota_after_merge;
+        applied.limit_kv_latest_slot = counts.limit_kv_latest_slot;
+        applied.limit_member_locks = counts.limit_member_locks;
+        applied.limit_leader_locks = counts.limit_leader_locks;
+        applied.limit_lock_tokens = counts.limit_lock_tokens;
+        applied.limit_queries = counts.limit_queries;
+        applied
     }
 }
 

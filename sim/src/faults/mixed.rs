@@ -24,18 +24,16 @@ use bruit_core::{Config, ElectionMode};
 use serde_json::json;
 
 use super::basic::{Size, WARM_UP};
-use super::{Act, DELAY, Field, Kind, Plan, Setting, wide};
+use super::{Act, DELAY, Field, Kind, Plan, wide};
 use crate::base::{Index, Purpose, Random};
-use crate::kernel::{Op, Release, lock_command};
+use crate::faults::pieces::{full_cache, release};
+use crate::kernel::{Op, lock_command};
 use crate::network::{Link, NetworkConfig};
 
 /// The faults that give two processes the same id. Few lock plans have them, because a duplicated voter voids
 /// the lock guarantees.
 const DUPLICATE_ID_KINDS: [Kind; 5] =
     [Kind::Twins, Kind::SeveralTwins, Kind::Newcomers, Kind::Copies, Kind::Snapshots];
-
-/// The smallest cache that a member accepts with the default payload limit.
-const CACHE_BYTES: u64 = 256 << 10;
 
 /// Limits the CPU time of a run: a load's operation count times the member count must not exceed this value.
 const LOAD_BUDGET: u32 = 6_000;
@@ -138,19 +136,6 @@ fn remove_faults(plan: &mut Plan) {
     plan.kinds.retain(|kind| *kind == Kind::Locks);
     plan.network = NetworkConfig::uniform(Link::with_delay(DELAY));
     plan.stay_down.clear();
-}
-
-/// Returns the setting and the broadcasts that fill every member's cache 1.4 times, starting at `at`.
-pub(super) fn full_cache(node: Index, topic: &str, at: Duration, period: Duration) -> (Setting, Act) {
-    let topic = topic.to_owned();
-    let ops = vec![Op::Broadcast { node, topic, text: None, bytes: 8_000, count: 1, report: None }];
-    let op = Op::Every { period, until: at + period * 46, ops };
-    (Setting { field: Field::CacheBytesMax, value: CACHE_BYTES }, Act { at, op })
-}
-
-/// Picks the order in which a resumed process handles its inbox and its timers.
-pub(super) fn release(random: &mut Random) -> Release {
-    [Release::TimersFirst, Release::TimersFirst, Release::InboxFirst, Release::Random][random.position(4)]
 }
 
 struct Builder {

@@ -289,20 +289,18 @@ impl Oracle {
     }
 
     /// Adds what the first stage has required and judged to the simulator's counts in `applied`.
-    pub(super) fn add_to(&self, applied: Applied) -> Applied {
+    pub(super) fn add_to(&self, mut applied: Applied) -> Applied {
         let State { required, served, has_left_members_out, .. } = &*self.state.borrow();
-        Applied {
-            quorum_stages: u64::from(!required.is_empty()),
-            quorum_stages_with_leases: required.contains(&Part::Lock).into(),
-            quorum_stages_with_registers: required.contains(&Part::Register).into(),
-            quorum_locks: served.contains(&Part::Lock).into(),
-            quorum_shards: served.contains(&Part::Shards).into(),
-            quorum_registers: served.contains(&Part::Register).into(),
-            quorum_broadcasts: served.contains(&Part::Broadcast).into(),
-            quorum_kv_writes: served.contains(&Part::Kv).into(),
-            quorum_left_members_out: u64::from(*has_left_members_out),
-            ..applied
-        }
+        applied.quorum_stages = u64::from(!required.is_empty());
+        applied.quorum_stages_with_leases = required.contains(&Part::Lock).into();
+        applied.quorum_stages_with_registers = required.contains(&Part::Register).into();
+        applied.quorum_locks = served.contains(&Part::Lock).into();
+        applied.quorum_shards = served.contains(&Part::Shards).into();
+        applied.quorum_registers = served.contains(&Part::Register).into();
+        applied.quorum_broadcasts = served.contains(&Part::Broadcast).into();
+        applied.quorum_kv_writes = served.contains(&Part::Kv).into();
+        applied.quorum_left_members_out = u64::from(*has_left_members_out);
+        applied
     }
 }
 

@@ -18,20 +18,18 @@ pub(super) struct RegisterProbe {
 
 impl RegisterProbe {
     /// Adds this probe's counts to the simulator's counts in `applied`.
-    pub(super) fn add_to(&self, applied: Applied) -> Applied {
+    pub(super) fn add_to(&self, mut applied: Applied) -> Applied {
         let counts = self.counts.borrow();
-        Applied {
-            register_results: counts.register_results,
-            register_writes: counts.register_writes,
-            register_conflicts: counts.register_conflicts,
-            register_fenced: counts.register_fenced,
-            register_unknown: counts.register_unknown,
-            register_unavailable: counts.register_unavailable,
-            register_recoveries: counts.register_recoveries,
-            register_history_restarts: counts.register_history_restarts,
-            limit_register_quota: counts.limit_register_quota,
-            ..applied
-        }
+        applied.register_results = counts.register_results;
+        applied.register_writes = counts.register_writes;
+        applied.register_conflicts = counts.register_conflicts;
+        applied.register_fenced = counts.register_fenced;
+        applied.register_unknown = counts.register_unknown;
+        applied.register_unavailable = counts.register_unavailable;
+        applied.register_recoveries = counts.register_recoveries;
+        applied.register_history_restarts = counts.register_history_restarts;
+        applied.limit_register_quota = counts.limit_register_quota;
+        applied
     }
 }
 

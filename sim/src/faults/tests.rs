@@ -1,5 +1,10 @@
+use core::time::Duration;
+
+use bruit_core::{Config, Time};
+
 use super::*;
-use crate::kernel::LeaderFault;
+use crate::base::Index;
+use crate::kernel::{LeaderFault, Op, Violation};
 use crate::network::{InFlight, Partition};
 use bruit_core::broadcast::{FirstPhase, Order, PersistSeen, Repair};
 
@@ -107,14 +112,19 @@ fn partition_of_a_leader_fault_is_not_taken_for_a_planned_one() -> Result<(), Vi
     let plan = Plan { nodes: 3, kinds: vec![Kind::Split], acts: acts.to_vec(), ..Plan::draw(1) };
 
     let mut sim = trial::nodes(1, plan.config());
-    trial::begin(&mut sim, &plan)?;
+    start::begin(&mut sim, &plan)?;
     sim.run_for(Duration::from_secs(5))?;
     assert_eq!(plan.idle_kinds(&sim.applied()), []);
     Ok(())
 }
 
 fn broadcasts(plan: &Plan) -> impl Iterator<Item = (u32, u32)> {
-    plan.acts.iter().filter_map(|act| broadcast(&act.op))
+    plan.acts.iter().filter_map(|act| {
+        let (Op::Broadcast { bytes, count, .. } | Op::Write { bytes, count, .. }) = act.op else {
+            return None;
+        };
+        Some((bytes, count))
+    })
 }
 
 type Feature = (&'static str, fn(&Plan) -> bool);

@@ -13,7 +13,7 @@ use super::run::{Run, SHARD_SET_NAME};
 use crate::base::Index;
 use crate::faults::trial::hash_text;
 use crate::kernel::{Cluster, Sim};
-use crate::report::Opinion;
+use bruit_test::internal::Opinion;
 
 /// The maximum number of recent messages, keys and locks on the page.
 const ITEMS_MAX: usize = 4;

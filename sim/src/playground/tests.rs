@@ -1,4 +1,5 @@
 use super::*;
+use crate::faults::trial;
 
 /// Sends the requests to a new playground and returns the last response.
 fn last_response(requests: &[&str]) -> serde_json::Value {

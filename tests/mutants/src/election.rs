@@ -197,11 +197,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "priorities-do-not-count",
         checks: &["CE3"],
-        patches: &[(
-            ELECTION,
-            "is_demoted(id), candidacy.priority, id)",
-            "is_demoted(id), candidacy.priority & 0, id)",
-        )],
+        patches: &[(ELECTION, "priority: candidacy.priority,", "priority: candidacy.priority & 0,")],
         by: By::ElectionSweep,
     },
     Mutant {

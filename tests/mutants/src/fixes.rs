@@ -198,4 +198,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "coordination::registers::tests::requests::lost_result_is_not_repeated_after_its_generation_was_archived",
         ),
     },
+    Mutant {
+        name: "a-flapping-member-is-hidden-as-long-as-a-flag",
+        checks: &["B14"],
+        patches: &[(
+            "core/src/membership/swim/detector/damping.rs",
+            "incident_memory(config) / PROBATIONS_PER_FLAG",
+            "incident_memory(config)",
+        )],
+        by: By::Unit(
+            "membership::swim::tests::bad_links::a_member_in_a_crash_loop_is_shown_ten_seconds_after_its_last_restart",
+        ),
+    },
 ];

@@ -14,8 +14,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["A2a"],
         patches: &[(
             IDENTITY,
-            "lowest.map_or(self.incarnation.epoch, |lowest| lowest.saturating_sub(1));",
-            "lowest.map_or(self.incarnation.epoch, |_| self.incarnation.epoch);",
+            "determined.unwrap_or(self.incarnation.epoch)",
+            "determined.map_or(self.incarnation.epoch, |_| self.incarnation.epoch)",
         )],
         by: By::Scenario("identity::only_one_process_survives_when_an_id_is_duplicated_during_a_partition"),
     },

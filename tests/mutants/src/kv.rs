@@ -36,7 +36,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "keys-are-compared-while-they-change",
         checks: &["D9"],
-        patches: &[(KV, "self.comparison.set(id_of(key), None);", "self.update_fingerprint(id_of(key));")],
+        patches: &[(KV, "self.comparison.set(id, None);", "self.update_fingerprint(id);")],
         by: By::Scenario("kv::frequently_written_key_triggers_no_reconciliation"),
     },
     Mutant {
@@ -80,5 +80,31 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "let mut bytes = 0;\n            for (key, entry) in values.chain(self.table.tombstones()) {\n                bytes += entry.bytes(key);\n                if bytes > cx.config.store.quota_bytes as usize { break; }",
         )],
         by: By::MixedSweep,
+    },
+    Mutant {
+        name: "a-newcomer-ignores-its-silent-seeds",
+        checks: &["D12"],
+        patches: &[("core/src/data/kv/initial_sync.rs", " || peers.has_silent_seeds()", "")],
+        by: By::Unit("data::kv::tests::newcomers::newcomers_wait_for_their_silent_seeds"),
+    },
+    Mutant {
+        name: "a-joiner-is-ready-without-the-maps",
+        checks: &["D12"],
+        patches: &[("core/src/node/subsystems/readiness.rs", "!self.upper.get().store.is_synced()", "false")],
+        by: By::Unit(
+            "data::store::tests::arrivals::joiner_is_ready_only_with_all_maps_even_if_they_never_stop_changing",
+        ),
+    },
+    Mutant {
+        name: "a-leave-does-not-wait-for-its-map",
+        checks: &["D15"],
+        patches: &[("core/src/node/subsystems/leave.rs", " && upper.store.has_handed_over()", "")],
+        by: By::Unit("data::store::tests::arrivals::leave_hands_over_the_last_writes"),
+    },
+    Mutant {
+        name: "evicted-deletes-are-forgotten",
+        checks: &["D10"],
+        patches: &[("core/src/data/kv/expiry.rs", "self.evicted.insert(&key, &entry, now);", "")],
+        by: By::Unit("data::kv::tests::bulk::concurrent_deletes_beyond_the_tombstone_limit_stay_in_effect"),
     },
 ];

@@ -26,11 +26,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-reduced-lease-needs-no-wait",
         checks: &["CE1", "CE4", "CE7"],
-        patches: &[(
-            "core/src/coordination/election/stored_lease.rs",
-            "settings.lease < stored.lease || ",
-            "",
-        )],
+        patches: &[("core/src/coordination/election/waits.rs", "local.lease < former.lease || ", "")],
         by: By::ProceduresSweep,
     },
     Mutant {
@@ -56,7 +52,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-stop-check-tests-no-links",
         checks: &["expect"],
-        patches: &[("core/src/coordination/admin/calls.rs", "reached < majority", "false")],
+        patches: &[(
+            "core/src/coordination/admin/calls.rs",
+            "reached >= majority",
+            "reached >= majority.min(1)",
+        )],
         by: By::ProceduresSweep,
     },
     Mutant {
@@ -74,5 +74,29 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "false",
         )],
         by: By::ProceduresSweep,
+    },
+    Mutant {
+        name: "a-replaced-voter-outwaits-only-its-own-lease",
+        checks: &["E3"],
+        patches: &[(
+            "core/src/coordination/election/waits.rs",
+            "(!has_ballot).then_some(now)",
+            "(!has_ballot && has_ballot).then_some(now)",
+        )],
+        by: By::Model(
+            "coordination::election::tests::recovery_model::lease_change::a_change_of_the_lease_gives_no_two_leaders_or_holders",
+        ),
+    },
+    Mutant {
+        name: "a-voter-that-rejoins-trusts-its-ballot",
+        checks: &["E3"],
+        patches: &[(
+            "core/src/coordination/election/waits.rs",
+            "self.on_started(false, now);",
+            "self.on_started(true, now);",
+        )],
+        by: By::Model(
+            "coordination::election::tests::recovery_model::lease_change::a_change_of_the_lease_gives_no_two_leaders_or_holders",
+        ),
     },
 ];

@@ -51,8 +51,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE1", "CE4", "CE7"],
         patches: &[(
             START,
-            "        self.resumed_votes_until = until;\n",
-            "        self.acceptor.grant = None;\n",
+            "        self.waits.on_votes_resumed(until, cx.now);\n",
+            "        self.waits.on_past_known(cx.now);\n        self.acceptor.grant = None;\n",
         )],
         by: By::RestartsSweep,
     },
@@ -79,7 +79,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "an-abstaining-voter-saves-its-votes",
         checks: &["E25"],
-        patches: &[(START, "&& cx.now >= self.acceptor.abstains_until", "")],
+        patches: &[(START, "&& self.is_confirmed && !self.waits.abstains(cx.now)", "&& self.is_confirmed")],
         by: By::Unit("coordination::locks::tests::restarts::abstaining_voter_saves_no_votes"),
     },
     Mutant {

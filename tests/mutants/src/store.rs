@@ -2,7 +2,7 @@
 
 use super::{By, Mutant};
 
-const FRONTIERS: &str = "core/src/data/store/frontiers.rs";
+const MAP_VERSIONS: &str = "core/src/data/store/map_versions.rs";
 const PULLS: &str = "core/src/data/store/pulls.rs";
 const RELAY: &str = "core/src/data/broadcast/relay.rs";
 const REPLICA: &str = "core/src/data/store/replica.rs";
@@ -37,9 +37,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "each-copy-forgets-deleted-keys-by-its-own-clock",
         checks: &["CM7", "CK1", "CK2"],
         patches: &[(
-            FRONTIERS,
-            "        while let Some(owner) = self.comparison.pop_quiet(cx) {\n",
-            "        while let Some(owner) = self.comparison.pop_quiet(cx) {\n            if let Some(replica) = self.maps.get_mut(&owner) {\n                replica.map.raise_floor(replica.map.version);\n            }\n",
+            MAP_VERSIONS,
+            "        for owner in self.comparison.take_quiet(cx) {\n",
+            "        for owner in self.comparison.take_quiet(cx) {\n            if let Some(replica) = self.maps.get_mut(&owner) {\n                replica.map.raise_floor(replica.map.version);\n            }\n",
         )],
         by: By::WideSweep,
     },

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::acceptor::{Acceptor, Grant, Owner};
 use super::ballot::BALLOT_END;
-use crate::api::life::Life;
+use crate::api::generation::Generation;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::wire::{Put as _, Reader};
@@ -43,7 +43,7 @@ pub(super) enum Proof {
 /// What a voter had promised and granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SavedVotes {
-    pub(super) generation: Life,
+    pub(super) generation: Generation,
     pub(super) boot: u64,
     promised: u64,
     promised_to: Owner,
@@ -53,7 +53,7 @@ pub(super) struct SavedVotes {
 }
 
 impl SavedVotes {
-    pub(super) fn of(acceptor: &Acceptor, generation: Life, boot: u64, now: Time) -> Self {
+    pub(super) fn of(acceptor: &Acceptor, generation: Generation, boot: u64, now: Time) -> Self {
         let grant = acceptor.grant.filter(|grant| now < grant.until);
         Self {
             generation,
@@ -94,7 +94,7 @@ impl SavedVotes {
         let (granted_round, granted_to) = round_and_owner()?;
 
         Some(Self {
-            generation: Life(generation),
+            generation: Generation(generation),
             boot,
             promised,
             promised_to,
@@ -153,7 +153,7 @@ mod tests {
         };
 
         for acceptor in [acceptor.clone(), Acceptor { promised_to: None, grant: None, ..acceptor }] {
-            let votes = SavedVotes::of(&acceptor, Life(3), 4, Time::ZERO);
+            let votes = SavedVotes::of(&acceptor, Generation(3), 4, Time::ZERO);
             let state =
                 SavedState { epoch: 1, ballot: 9, digest: 2, proof: Proof::Votes(votes), summary: vec![5] };
             assert_eq!(SavedState::decode(&state.encode()), Some(state));

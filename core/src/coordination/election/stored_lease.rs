@@ -18,9 +18,6 @@ use crate::transport::context::{Ctx, SmallSlot};
 use crate::transport::reconcile::Peer;
 use crate::wire::{Put as _, Reader, TrialVote};
 
-/// The length of the slot in 0.1.6 and 0.1.7, which wrote it at each start.
-const SETTINGS_BYTES: usize = 12;
-
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct StoredLease {
     pub(super) slot: SmallSlot,
@@ -42,21 +39,16 @@ struct Trial {
 
 impl StoredLease {
     /// Restores the slot, and returns it with the history of the directory.
-    pub(super) fn restore(
-        boot: &Boot,
-        settings: &ElectionConfig,
-        has_ballot: bool,
-    ) -> Result<(Self, History), ConfigError> {
+    pub(super) fn restore(boot: &Boot, settings: &ElectionConfig) -> Result<(Self, History), ConfigError> {
         let slot = SmallSlot::restore(Slot::Lease, boot);
         let stored = match slot.bytes() {
             [] => None,
             bytes => Some(decode(bytes).ok_or(ConfigError::Restored { slot: Slot::Lease })?),
         };
 
-        // Earlier releases do not record whether they have voted, but a durable voter stores a ballot first.
-        let is_from_earlier_release = slot.bytes().len() <= SETTINGS_BYTES;
+        // Earlier releases wrote the slot at each start, and a voter that was not durable has voted without a ballot.
+        // Their lease therefore counts as used.
         let voted_under = match stored {
-            _ if is_from_earlier_release && settings.durable && !has_ballot => LeaseSettings::UNUSED,
             Some(stored) => stored.voted_under,
             None if boot.slot(Slot::Roster).is_none() => LeaseSettings::UNUSED,
             // Releases without the slot have no preset `fast` either, so its lease is probably new.

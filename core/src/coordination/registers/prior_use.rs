@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::life::Life;
+use crate::api::generation::Generation;
 use crate::api::register_use::{RegisterUse, UseOfOrigin};
 use crate::base::id::Slot;
 
@@ -35,7 +35,7 @@ pub(super) struct PriorUse {
 impl PriorUse {
     /// Restores the slot, which is `None` if the driver does not support it, and empty if it was never
     /// written. `generation` comes from the stored roster.
-    pub(super) fn restore(slot: Option<&[u8]>, generation: Life) -> Result<Self, Slot> {
+    pub(super) fn restore(slot: Option<&[u8]>, generation: Generation) -> Result<Self, Slot> {
         let written = slot.filter(|bytes| !bytes.is_empty());
         let stored = written.map(|bytes| decode(bytes).ok_or(Slot::RegisterUse)).transpose()?;
         let previous = written.and_then(|bytes| decode(bytes.get(FACT_BYTES..)?));
@@ -65,12 +65,12 @@ impl PriorUse {
         self.has_disk && self.known != self.stored
     }
 
-    fn level_in(&self, generation: Life) -> RegisterUse {
+    fn level_in(&self, generation: Generation) -> RegisterUse {
         self.known().level_in(generation).max(self.previous.unwrap_or_default().level_in(generation))
     }
 
     /// Adds evidence about the local generation.
-    pub(super) fn learn(&mut self, generation: Life, level: RegisterUse) {
+    pub(super) fn learn(&mut self, generation: Generation, level: RegisterUse) {
         let is_used = level.max(self.level_in(generation)) > RegisterUse::None;
 
         // Without the slot, a restart would take the bit of a forced roster for evidence.
@@ -79,7 +79,7 @@ impl PriorUse {
         }
     }
 
-    fn record(&mut self, generation: Life, level: RegisterUse) {
+    fn record(&mut self, generation: Generation, level: RegisterUse) {
         let level = level.max(self.level_in(generation));
         let replaced = self.known.replace(UseOfOrigin { generation, level });
         if replaced.is_some_and(|fact| fact.generation.origin() != generation.origin()) {
@@ -91,7 +91,7 @@ impl PriorUse {
     ///
     /// The slot is needed even for [`RegisterUse::None`]: a missing slot means that an earlier release has
     /// written the register files, whose damage must then count as a loss.
-    pub(super) fn require_stored(&mut self, generation: Life, level: RegisterUse) -> bool {
+    pub(super) fn require_stored(&mut self, generation: Generation, level: RegisterUse) -> bool {
         if generation.is_unknown() {
             return true;
         }
@@ -132,5 +132,5 @@ const fn encode(fact: UseOfOrigin) -> [u8; FACT_BYTES] {
 fn decode(bytes: &[u8]) -> Option<UseOfOrigin> {
     let [generation @ .., level] = *bytes.first_chunk::<FACT_BYTES>()?;
     let level = *[RegisterUse::None, RegisterUse::Possible, RegisterUse::Certain].get(usize::from(level))?;
-    Some(UseOfOrigin { generation: Life(u64::from_le_bytes(generation)), level })
+    Some(UseOfOrigin { generation: Generation(u64::from_le_bytes(generation)), level })
 }

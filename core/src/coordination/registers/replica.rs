@@ -15,7 +15,7 @@ use super::prior_use::PriorUse;
 use super::table::{Proposals, Table, decode_entries};
 use super::transfer::Download;
 use crate::api::action::Notice;
-use crate::api::life::Life;
+use crate::api::generation::Generation;
 use crate::api::register_use::RegisterUse;
 use crate::base::id::{NodeId, Slot, hash64};
 use crate::wire::Reader;
@@ -134,7 +134,7 @@ impl Replica {
 
     /// Passes on what the restored files show about the use of registers. `generation` comes from the stored
     /// roster.
-    pub(super) fn report_restored_use(&mut self, prior_use: &mut PriorUse, generation: Life) {
+    pub(super) fn report_restored_use(&mut self, prior_use: &mut PriorUse, generation: Generation) {
         // Damaged files hide no loss if they are known to have had no data.
         let stored = prior_use.stored();
         let had_no_data = stored.is_some_and(|stored| stored.level < RegisterUse::Certain);
@@ -155,7 +155,7 @@ impl Replica {
     }
 
     /// Returns what this replica's table shows about the use of registers in a generation.
-    fn evidence_of_use(&self, generation: Life) -> RegisterUse {
+    fn evidence_of_use(&self, generation: Generation) -> RegisterUse {
         let is_stored_here = self.disk.is_some() && self.table.origin == generation.origin();
         if is_stored_here && self.table.is_established() { RegisterUse::Certain } else { RegisterUse::None }
     }

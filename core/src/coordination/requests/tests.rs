@@ -3,7 +3,6 @@
 mod abandoned;
 mod limits;
 mod mixed_lengths;
-mod model;
 mod releases;
 mod responses;
 

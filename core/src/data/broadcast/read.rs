@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Broadcast;
 use crate::api::config::Config;
 use crate::base::id::{MessageId, NodeId};
-use crate::base::limits::{ERRANDS_MAX, QUEUE_MAX, RANGES_MAX, REASSEMBLIES_MAX};
+use crate::base::limits::{FORWARD_TASKS_MAX, QUEUE_MAX, RANGES_MAX, REASSEMBLIES_MAX};
 use crate::base::time::Time;
 
 /// This node's broadcasts whose [first phase](crate::broadcast::FirstPhase) (the initial send) has not
@@ -132,7 +132,7 @@ impl Broadcast {
 
         let usage = self.usage();
         assert!(usage.queued <= QUEUE_MAX, "queued transmissions are bounded");
-        assert!(usage.errands <= ERRANDS_MAX * 4, "unacknowledged transmissions are bounded");
+        assert!(usage.errands <= FORWARD_TASKS_MAX * 4, "unacknowledged transmissions are bounded");
         assert!(usage.gaps <= RANGES_MAX * self.log.all().count(), "gaps are bounded");
         assert!(usage.reassemblies <= REASSEMBLIES_MAX, "reassemblies are bounded");
         let pending = config.broadcast.pending_bytes_max as usize;

@@ -46,7 +46,7 @@ use crate::api::config::{FirstPhase, PersistSeen};
 use crate::base::backoff::Backoff;
 use crate::base::collections::Slab;
 use crate::base::id::NodeId;
-use crate::base::limits::ERRANDS_MAX;
+use crate::base::limits::FORWARD_TASKS_MAX;
 use crate::base::time::Time;
 use crate::wire::{AckCount, Payload, Progress, RingArc};
 use children::{Child, Children};
@@ -68,7 +68,7 @@ const ATTEMPTS_MAX: u8 = 12;
 const TASKS_PER_MESSAGE_MAX: u8 = 3;
 /// The limit on forward tasks plus their delegated parts. At the limit, new local messages wait. The send
 /// window alone is no bound, because a message leaves the window before slow members have received it.
-const OPEN_MAX: usize = 3 * ERRANDS_MAX;
+const OPEN_MAX: usize = 3 * FORWARD_TASKS_MAX;
 /// The maximum interval between status requests to a delegate that has the message.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// How long a completed forward task is retained, to respond to repeated requests.
@@ -191,7 +191,7 @@ impl Relay {
         // C13).
         if self.store_payloads_waiting > 0
             && self.store_payloads.is_empty()
-            && self.len() < OPEN_MAX + ERRANDS_MAX / 2
+            && self.len() < OPEN_MAX + FORWARD_TASKS_MAX / 2
             && let Some(index) = self.waiting.iter().position(|waiting| !waiting.id.is_broadcast())
             && let Some(WaitingMessage { id, handle, parts, .. }) = self.waiting.remove(index)
         {
@@ -318,7 +318,7 @@ impl Relay {
         }
 
         self.ring.refresh(bcx.peers, me);
-        if !admit(cached, arc, &self.ring) || !has_full_view || self.tasks.len() >= ERRANDS_MAX {
+        if !admit(cached, arc, &self.ring) || !has_full_view || self.tasks.len() >= FORWARD_TASKS_MAX {
             let progress = if awaits_disk { Progress::Full } else { Progress::Declined };
             return bcx.queue.acknowledge(key.0, key.1, progress, bcx.cx.now);
         }
@@ -588,7 +588,7 @@ impl Relay {
     /// Drops the completed forward tasks that are too old or exceed the limit.
     #[inline]
     fn prune_completed(&mut self, bcx: &BroadcastCtx<'_, '_>) {
-        let limit = if bcx.settings().is_compact() { COMPACT_TASKS_MAX } else { ERRANDS_MAX };
+        let limit = if bcx.settings().is_compact() { COMPACT_TASKS_MAX } else { FORWARD_TASKS_MAX };
         while let Some((at, index)) = self.completed.front().copied()
             && (bcx.cx.now.since(at) >= TASK_RETENTION || self.tasks.len() >= limit)
         {
@@ -661,7 +661,7 @@ impl Relay {
         self.children.check();
         let open: u32 = self.tasks.iter().map(|(_, task)| task.open).sum();
         assert_eq!(open as usize, self.children.len(), "each child belongs to a forward task");
-        assert!(self.tasks.len() <= ERRANDS_MAX * 2, "forward tasks are bounded");
+        assert!(self.tasks.len() <= FORWARD_TASKS_MAX * 2, "forward tasks are bounded");
         assert!(self.received.len() <= self.tasks.len(), "each received key has a forward task");
         assert!(self.events.is_empty(), "all events have been processed");
     }

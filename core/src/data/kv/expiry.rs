@@ -28,8 +28,11 @@ impl Kv {
                             self.retention_notice_at.map_or(now, |last| last + RETENTION_NOTICE_INTERVAL);
                         self.deadlines.arm_by(Timer::RetentionNotice, due, now);
 
-                        self.evicted.insert(&key, &entry, now);
-                        self.arm_evicted_timer(now);
+                        // A withheld tombstone may belong to another cluster, whose deletes must never be sent.
+                        if !self.is_withheld(&entry) {
+                            self.evicted.insert(&key, &entry, now);
+                            self.arm_evicted_timer(now);
+                        }
                     }
                     self.disk.on_evicted(&key, entry);
                 }

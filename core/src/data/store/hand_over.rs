@@ -12,8 +12,8 @@ use crate::api::action::Notice;
 use crate::base::backoff::Backoff;
 use crate::membership::swim::Peers;
 use crate::transport::context::Ctx;
-use crate::transport::reconcile::FRONTIERS;
-use crate::wire::{Frontier, Frontiers, Want};
+use crate::transport::reconcile::MAP_VERSIONS;
+use crate::wire::{Frontiers, MapVersion, Want};
 
 /// The progress of a handover.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -58,21 +58,21 @@ impl Store {
             return;
         }
 
-        let mut frontier = Vec::new();
-        replica.map.frontier(self.me).put(&mut frontier);
+        let mut map_version = Vec::new();
+        replica.map.map_version(self.me).put(&mut map_version);
         let credit = settings.reconcile_credit;
 
         let mut datagram = cx.short_datagram(peer.addr, peer.id);
-        datagram.push(&Frontiers::of(&frontier).into());
-        datagram.push(&Want::of(FRONTIERS, credit, &self.me.0.to_le_bytes()).into());
+        datagram.push(&Frontiers::of(&map_version).into());
+        datagram.push(&Want::of(MAP_VERSIONS, credit, &self.me.0.to_le_bytes()).into());
         datagram.send();
     }
 
     /// Handles the version that a peer reports for its replica of the local map.
-    pub(super) fn on_handed_over(&mut self, frontier: Frontier) {
+    pub(super) fn on_handed_over(&mut self, map_version: MapVersion) {
         if let Some(hand_over) = &mut self.hand_over {
             hand_over.is_confirmed |=
-                frontier.epoch == self.local.epoch && frontier.version >= hand_over.version;
+                map_version.epoch == self.local.epoch && map_version.version >= hand_over.version;
         }
     }
 

@@ -24,9 +24,9 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::membership::swim::Peers;
 use crate::transport::context::Ctx;
-use crate::transport::reconcile::{FRONTIERS, Peer};
+use crate::transport::reconcile::{MAP_VERSIONS, Peer};
 use crate::wire::{
-    self, COMPARE_RANGE_BYTES, Compare, Frontier, KeyRange, RECONCILE_BYTES, Reconcile, SUB_RANGES, Want,
+    self, COMPARE_RANGE_BYTES, Compare, KeyRange, MapVersion, RECONCILE_BYTES, Reconcile, SUB_RANGES, Want,
 };
 
 /// The sync ends after this many probe intervals, even if maps are missing.
@@ -98,7 +98,7 @@ impl Checklist {
         for ids in wanted.chunks(room / size_of::<u64>()) {
             let bytes: Vec<u8> = ids.iter().flat_map(|id| id.0.to_le_bytes()).collect();
             let mut datagram = cx.short_datagram(to.addr, to.id);
-            datagram.push(&Want::of(FRONTIERS, credit, &bytes).into());
+            datagram.push(&Want::of(MAP_VERSIONS, credit, &bytes).into());
             datagram.send();
         }
 
@@ -113,7 +113,7 @@ impl Checklist {
             }
 
             let mut datagram = cx.short_datagram(to.addr, to.id);
-            datagram.push(&Compare::of(FRONTIERS, credit, &bytes).into());
+            datagram.push(&Compare::of(MAP_VERSIONS, credit, &bytes).into());
             datagram.send();
         }
     }
@@ -211,14 +211,14 @@ impl Store {
     }
 
     /// Records that a member has this version of a map.
-    pub(super) fn on_offered(&mut self, frontier: Frontier, peers: Peers<'_>) {
+    pub(super) fn on_offered(&mut self, map_version: MapVersion, peers: Peers<'_>) {
         let InitialSync::Running(checklist) = &mut self.initial_sync else { return };
 
         // The version is requested again if the owner's record has not arrived yet, or is outdated.
-        if peers.store_epoch_of(frontier.owner).is_some_and(|epoch| epoch >= frontier.epoch) {
-            checklist.listed.remove(&frontier.owner);
-            checklist.offered.entry(frontier.owner).or_insert((frontier.epoch, frontier.version));
-        } else if checklist.asked.remove(&frontier.owner) {
+        if peers.store_epoch_of(map_version.owner).is_some_and(|epoch| epoch >= map_version.epoch) {
+            checklist.listed.remove(&map_version.owner);
+            checklist.offered.entry(map_version.owner).or_insert((map_version.epoch, map_version.version));
+        } else if checklist.asked.remove(&map_version.owner) {
             checklist.asked_at_size = None;
         }
     }

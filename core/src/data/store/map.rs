@@ -10,7 +10,7 @@ use super::entries::{Entries, Entry, WITHHELD};
 use crate::base::id::{NodeId, hash64};
 use crate::base::key::Key;
 use crate::base::time::Time;
-use crate::wire::{Frontier, Part, Put as _, SegmentWriter};
+use crate::wire::{MapVersion, Part, Put as _, SegmentWriter};
 
 /// One member map. All replicas at one version are equal, including their tombstones (rule D1),
 /// except for withheld entries.
@@ -208,14 +208,14 @@ impl Map {
     }
 
     /// Returns the version and content hash of this replica.
-    pub(super) const fn frontier(&self, owner: NodeId) -> Frontier {
-        Frontier { owner, epoch: self.epoch, version: self.version, sum: self.sum }
+    pub(super) const fn map_version(&self, owner: NodeId) -> MapVersion {
+        MapVersion { owner, epoch: self.epoch, version: self.version, sum: self.sum }
     }
 
     /// Returns the fingerprint by which anti-entropy compares replicas.
     pub(super) fn fingerprint(&self, owner: NodeId) -> u64 {
         let mut bytes = Vec::with_capacity(40);
-        self.frontier(owner).put(&mut bytes);
+        self.map_version(owner).put(&mut bytes);
         bytes.put_u64(self.floor);
         hash64(&bytes)
     }

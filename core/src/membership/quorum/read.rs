@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{NodeStatus, Quorum, QuorumState, Reason, Roster, RosterVersion, Seat, Timer, has_left};
 use crate::api::boot::Phase;
-use crate::api::life::Life;
+use crate::api::generation::Generation;
 use crate::api::member::Member;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -120,7 +120,7 @@ impl<'a> View<'a> {
     /// Returns the cluster generation of the roster. The generation is unknown if there is no roster.
     #[doc(alias = "generation")]
     #[must_use]
-    pub fn life(self) -> Life {
+    pub fn life(self) -> Generation {
         self.quorum.rosters.local.roster_ref.known_generation()
     }
 

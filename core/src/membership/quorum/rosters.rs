@@ -28,7 +28,7 @@ use super::has_left;
 use crate::api::action::Notice;
 use crate::api::boot::{Boot, Phase};
 use crate::api::error::{ConfigError, Rejected};
-use crate::api::life::{Life, Lives};
+use crate::api::generation::{Generation, Generations};
 use crate::api::roster::{Roster, RosterVersion};
 use crate::api::roster_ref::RosterRef;
 use crate::base::deadlines::Deadlines;
@@ -125,7 +125,7 @@ pub(crate) struct Rosters {
     /// member that supplied the new roster.
     archived: Option<(LocalRoster, NodeId)>,
     /// The foreign generation that was last reported with [`Notice::LivesMet`].
-    reported_generation: Life,
+    reported_generation: Generation,
     pub(super) deadlines: Deadlines<Timer>,
     pub(super) rng: Rng,
 }
@@ -133,7 +133,7 @@ pub(crate) struct Rosters {
 impl Rosters {
     pub(super) fn new(boot: &Boot, cluster: &str) -> Result<Self, ConfigError> {
         let slot = |wanted| boot.slot(wanted);
-        let generations = slot(Slot::Life).map_or(Ok(Lives::default()), Lives::read);
+        let generations = slot(Slot::Life).map_or(Ok(Generations::default()), Generations::read);
         let generations = generations.map_err(|_| ConfigError::Restored { slot: Slot::Life })?;
         if !generations.cluster.is_empty() && generations.cluster != cluster {
             return Err(ConfigError::OtherCluster {
@@ -170,7 +170,7 @@ impl Rosters {
             awaits_register_use: false,
             awaited_kv_writes: Vec::new(),
             archived: None,
-            reported_generation: Life::UNKNOWN,
+            reported_generation: Generation::UNKNOWN,
             deadlines: Deadlines::new(),
             rng: Rng::new(boot.seed, Stream::Quorum),
             local,

@@ -24,7 +24,7 @@ impl Members {
         self.signal_register_use(id, cx);
         self.report_change(id, before, cx);
         if self.table.get(id).is_some_and(|entry| entry.shown_state().is_live()) {
-            self.obituaries.remove(&id);
+            self.failure_reports.remove(&id);
         }
     }
 

@@ -25,7 +25,7 @@ use crate::api::command::Answer as CommandResult;
 use crate::api::config::ElectionMode;
 use crate::api::error::{Misbehavior, Rejected};
 use crate::base::id::{Incarnation, MemberState, NodeId, Rank, is_multicast_or_broadcast};
-use crate::base::limits::{NAME_RELAYS_MAX, RIVALS_TOLD_MAX};
+use crate::base::limits::{NAME_RELAYS_MAX, REPORTED_DUPLICATES_MAX};
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
 use crate::transport::context::{Ctx, Signal};
@@ -38,7 +38,7 @@ use waiting::{Next, WaitContext, Waiting};
 /// claimed it. A higher epoch is accepted only if it is plausible by the local clock (rule A3).
 const WAITING_EPOCH_END: u64 = 1 << 62;
 
-/// The window in which at most [`RIVALS_TOLD_MAX`] duplicate processes are reported to the application.
+/// The window in which at most [`REPORTED_DUPLICATES_MAX`] duplicate processes are reported to the application.
 const DUPLICATE_REPORT_WINDOW: Duration = Duration::from_secs(60);
 
 /// The seniority that a process sends in its challenges until it has claimed its id. The smaller seniority
@@ -113,7 +113,7 @@ impl Duplicates {
             return false;
         }
 
-        if self.known.len() == RIVALS_TOLD_MAX {
+        if self.known.len() == REPORTED_DUPLICATES_MAX {
             if self.known.front().is_some_and(|(_, at)| now.since(*at) < DUPLICATE_REPORT_WINDOW) {
                 return false;
             }

@@ -16,7 +16,7 @@ use crate::api::boot::Phase;
 use crate::api::config::{Config, LEASE_DIGEST_MASK, grant_of_preset};
 use crate::api::error::Rejected;
 use crate::api::estimate::Estimate;
-use crate::api::life::Life;
+use crate::api::generation::Generation;
 use crate::api::member::Member;
 use crate::api::register_use::RegisterUse;
 use crate::api::roster_ref::RosterRef;
@@ -162,7 +162,7 @@ impl<'a> Peers<'a> {
     }
 
     /// Returns the most that any member knows about earlier registers in the origin of `generation`.
-    pub(crate) fn register_use(self, generation: Life) -> RegisterUse {
+    pub(crate) fn register_use(self, generation: Generation) -> RegisterUse {
         let members = self.membership.members.table.unordered();
         members.map(|entry| entry.register_use().level_in(generation)).max().unwrap_or_default()
     }

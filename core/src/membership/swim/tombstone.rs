@@ -237,7 +237,7 @@ impl Members {
 
         cx.signals.push(Signal::MemberExpired(id));
         self.table.remove(id);
-        self.obituaries.remove(&id);
+        self.failure_reports.remove(&id);
         self.flap_counts.forget(id);
         self.forget_unlisted(id);
         self.deadlines.cancel(Timer::Admit(id));

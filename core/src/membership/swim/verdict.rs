@@ -425,7 +425,7 @@ impl Membership {
             Outcome::Accepted if state.is_live() && !self.members.may_be_live(id, cx) => {}
             Outcome::Accepted => {
                 if was_live && state == MemberState::Down {
-                    self.members.record_obituary(id, incarnation, author, timestamp, cx);
+                    self.members.record_failure_report(id, incarnation, author, timestamp, cx);
                 }
                 self.members.set_verdict(id, received, timestamp, cx);
                 if self.members.table.get(id).is_some_and(|entry| !entry.is_retired_tombstone()) {

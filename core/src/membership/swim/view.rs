@@ -7,7 +7,7 @@ use core::time::Duration;
 use super::detector::link_monitor::incident_memory;
 use super::lifecycle::join_targets::TemporaryPortDatagram;
 use super::table::Entry;
-use super::{BadLink, Members, Membership, Obituary, Timer};
+use super::{BadLink, FailureReport, Members, Membership, Timer};
 use crate::api::boot::Phase;
 use crate::api::config::Config;
 use crate::api::member::Member;
@@ -78,7 +78,7 @@ impl Members {
 
     pub(crate) fn last_heard(&self, id: NodeId) -> Option<Time> {
         let entry = self.table.get(id).filter(|entry| entry.is_live());
-        entry.map(Entry::last_heard).or_else(|| self.obituaries.get(&id)?.last_heard)
+        entry.map(Entry::last_heard).or_else(|| self.failure_reports.get(&id)?.last_heard)
     }
 
     pub(crate) fn gone_for(&self, id: NodeId, now: Time) -> Option<Duration> {
@@ -122,8 +122,8 @@ impl Members {
             && !self.deadlines.keys().any(|timer| matches!(timer, Timer::Probation(_)))
     }
 
-    pub(crate) fn why_down(&self, id: NodeId) -> Option<&Obituary> {
-        self.obituaries.get(&id)
+    pub(crate) fn why_down(&self, id: NodeId) -> Option<&FailureReport> {
+        self.failure_reports.get(&id)
     }
 
     /// Returns the root hashes for pings and acks. The member table's hash is current, and the other tables'
@@ -225,7 +225,7 @@ impl Membership {
         }
 
         self.members.assert_known(&mut self.members.flap_counts.ids());
-        self.members.assert_known(&mut self.members.obituaries.keys().copied());
+        self.members.assert_known(&mut self.members.failure_reports.keys().copied());
         self.members.assert_known(&mut self.members.roster.hidden.keys().copied());
         self.members.assert_known(&mut self.members.sync.differing());
 

@@ -119,7 +119,17 @@ impl CoordinationLayer for Present {
                 let (requests, services) = upper.request_services(peers);
                 requests.on_frame(from.id, frame, &services, cx)
             }
-            _ => {}
+            // These belong to other layers.
+            Message::Swim(_)
+            | Message::Reconcile(_)
+            | Message::Forwarding(_)
+            | Message::Application(_)
+            | Message::Gossip(_)
+            | Message::Feedback(_)
+            | Message::Queries(_)
+            | Message::Scuttle(_)
+            | Message::Quorum(_)
+            | Message::Unknown { .. } => {}
         }
     }
 

@@ -8,7 +8,7 @@ use crate::api::config::{Config, ElectionMode};
 use crate::api::readiness::Readiness;
 use crate::api::status::QuorumState;
 use crate::base::id::{MemberState, NodeId, Slot};
-use crate::base::limits::OBITUARIES_MAX;
+use crate::base::limits::FAILURE_REPORTS_MAX;
 use crate::base::time::Time;
 
 /// The number of probe intervals without traffic that count as isolation if `isolation_periods` is 0.
@@ -82,7 +82,7 @@ impl Subsystems {
         let silence = last_event.since(self.membership.peers().last_received());
 
         // Only a member with a failure report has a time of its last datagram.
-        let failures = members.departures(MemberState::Down, last_event).take(OBITUARIES_MAX);
+        let failures = members.departures(MemberState::Down, last_event).take(FAILURE_REPORTS_MAX);
         let failed = failures.take_while(move |(_, age)| *age <= since_leave.max(silence)).map(|(id, _)| id);
         members.undeparted_members().map(|member| member.id).filter(|id| *id != members.id()).chain(failed)
     }

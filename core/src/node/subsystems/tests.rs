@@ -54,7 +54,7 @@ fn sample_messages() -> Vec<Vec<u8>> {
 
     let mut frontiers = Vec::new();
     let mut positions = Vec::new();
-    Frontier { owner: NodeId(2), epoch: 1, version: 3, sum: 4 }.put(&mut frontiers);
+    MapVersion { owner: NodeId(2), epoch: 1, version: 3, sum: 4 }.put(&mut frontiers);
     Position { owner: NodeId(2), epoch: 1, floor: 0, from: 0 }.put(&mut positions);
 
     let publish = |errand, content| Publish { id, hops: 1, errand, content };

@@ -5,7 +5,7 @@ use std::error::Error;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use bruit_sim::tokio::Host;
+use bruit_test::tokio::Host;
 use ledger::{Checkpoint, PARTITIONS, Settings, World};
 use tokio::time::sleep;
 
@@ -75,7 +75,7 @@ async fn member(host: Host, fake: Fake) -> Result<(), Box<dyn Error>> {
 
 #[test]
 fn nothing_is_committed_twice_and_everything_advances() {
-    let mut test = bruit_sim::tokio::check(Fake::default, member)
+    let mut test = bruit_test::tokio::check(Fake::default, member)
         .lose_a_member()
         .always("no range is committed twice", |run| run.state().seen().repeated_ranges.is_empty())
         .always("no report number repeats", |run| run.state().seen().repeated_reports.is_empty())

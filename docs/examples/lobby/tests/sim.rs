@@ -1,4 +1,4 @@
-use bruit_sim::{App, Context, testing::Test};
+use bruit_test::{App, Context, testing::Test};
 use lobby::{CLIENTS, Lobby};
 
 fn client(app: &mut Lobby, cx: &mut Context<'_>) {
@@ -8,7 +8,7 @@ fn client(app: &mut Lobby, cx: &mut Context<'_>) {
 }
 
 pub fn lobby() -> Test<Lobby> {
-    let test = bruit_sim::check(Lobby::default).voters(3).lose_a_member().workload(client);
+    let test = bruit_test::check(Lobby::default).voters(3).lose_a_member().workload(client);
     test.finally("all show one topic", |run| run.apps().all(|a| run.apps().all(|b| a.topic == b.topic)))
         .finally("all are online", |run| {
             run.nodes().all(|(_, node)| node.kv().list("online/").count() == run.apps().count())

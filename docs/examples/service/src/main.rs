@@ -50,11 +50,11 @@ async fn work(shard: Shard, warehouse: Warehouse) -> TaskResult {
 fn order_numbers_are_unique() {
     type Received = Arc<std::sync::Mutex<std::collections::BTreeMap<(u16, u64), u32>>>;
 
-    let member = |host: bruit_sim::tokio::Host, received: Received| {
+    let member = |host: bruit_test::tokio::Host, received: Received| {
         let count = move |queue, order| *received.lock().unwrap().entry((queue, order)).or_default() += 1;
         run(Arc::new(count), host.shutdown())
     };
-    bruit_sim::tokio::check(Received::default, member)
+    bruit_test::tokio::check(Received::default, member)
         .lose_a_member()
         .always("no number is used twice", |run| run.state().lock().unwrap().values().all(|n| *n == 1))
         .progress("orders are sent", |run| run.state().lock().unwrap().len() as u64)

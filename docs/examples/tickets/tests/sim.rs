@@ -1,7 +1,7 @@
 use tickets::Tickets;
 
-pub fn tickets() -> bruit_sim::testing::Test<Tickets> {
-    let test = bruit_sim::check(Tickets::default).voters(3).lose_a_member().workload(Tickets::random_order);
+pub fn tickets() -> bruit_test::testing::Test<Tickets> {
+    let test = bruit_test::check(Tickets::default).voters(3).lose_a_member().workload(Tickets::random_order);
     test.always("no ticket is issued twice", |run| {
         let mut new = run.notes().iter().rev().take_while(|note| note.at == run.now());
         new.all(|note| run.notes().iter().filter(|other| other.text == note.text).count() == 1)

@@ -12,7 +12,7 @@ use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use bruit_core::{Life, Slot};
+use bruit_core::{Generation, Slot};
 
 use crate::base::trouble::Trouble;
 use crate::disk::state::{REGISTER_SLOTS, RegisterWriter, StateDir, StateError, WrittenFiles};
@@ -282,7 +282,7 @@ impl Store {
     }
 
     /// Archives the files of this generation before the next write can overwrite them.
-    pub(crate) fn archive_generation(&self, generation: Life) {
+    pub(crate) fn archive_generation(&self, generation: Generation) {
         self.queues.of(Lane::General).lock().to_archive.push(generation);
     }
 

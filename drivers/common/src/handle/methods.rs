@@ -212,7 +212,7 @@ macro_rules! handle_methods {
         ///
         /// Returns `None` if the member is not Down, or if the report is no longer retained.
         #[must_use]
-        pub fn why_down(&self, id: $crate::core::NodeId) -> Option<$crate::core::Obituary> {
+        pub fn why_down(&self, id: $crate::core::NodeId) -> Option<$crate::core::FailureReport> {
             self.read(|node| node.why_down(id).cloned())
         }
 

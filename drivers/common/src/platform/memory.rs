@@ -24,7 +24,7 @@ const QUEUE_BYTES_MAX: usize = 1 << 20;
 /// refer to the same network. Nothing reaches the operating system's network, so tests need no free ports.
 ///
 /// Members still use the real clock and real threads or tasks, so runs are not deterministic. For virtual
-/// time and reproducible runs, use `bruit-sim`.
+/// time and reproducible runs, use `bruit-test`.
 ///
 /// Datagrams arrive immediately and in order. A socket queues up to 4,096 datagrams and 1 MiB. Further
 /// datagrams are dropped, and the sender counts them in `DriverStats::send_errors`. Datagrams to an unbound

@@ -50,7 +50,7 @@ pub trait Runtime: fmt::Debug + Send + Sync + 'static {
     /// Binds a socket to an address. Port 0 picks a free port.
     fn bind(&self, addr: SocketAddr) -> Waiting<'_, Arc<dyn Socket>>;
 
-    /// Returns this runtime's simulator interface, which only `bruit-sim` implements.
+    /// Returns this runtime's simulator interface, which only `bruit-test` implements.
     #[doc(hidden)]
     fn as_bruit_simulator(&self) -> Option<&dyn Simulator> {
         None

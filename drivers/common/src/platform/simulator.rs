@@ -1,4 +1,4 @@
-//! The interface between a driver and `bruit-sim`. It is not part of the stable API.
+//! The interface between a driver and `bruit-test`. It is not part of the stable API.
 
 use std::fmt;
 use std::sync::Arc;

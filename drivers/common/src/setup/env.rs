@@ -429,7 +429,7 @@ macro_rules! env_methods {
         ///
         /// The other options of a member work too, such as `BRUIT_PRESET`, `BRUIT_ADVERTISE`, `BRUIT_TAG` and
         /// `BRUIT_KEYRING_TEXT`. The builder's setters override the variables. In a test with
-        /// `bruit_sim::tokio::check`, the simulated host supplies them.
+        /// `bruit_test::tokio::check`, the simulated host supplies them.
         ///
         /// # Errors
         ///

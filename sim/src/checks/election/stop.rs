@@ -6,7 +6,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bruit_core::locks::LockState;
-use bruit_core::{Command, Life, Notice, Time};
+use bruit_core::{Command, Generation, Notice, Time};
 
 use super::generation_of;
 use crate::base::{Index, MILLION};
@@ -16,7 +16,7 @@ use crate::kernel::{Check, Happening, Violation};
 /// Checks that a lock holder has time to stop (CE7). The check runs at each grant.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TimeToStop {
-    holders: BTreeMap<(Life, String), Holder>,
+    holders: BTreeMap<(Generation, String), Holder>,
     /// The TTL of the latest request of each process for each lock.
     ttls: BTreeMap<(Index, String), Duration>,
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bruit_core::election::Leadership;
-use bruit_core::{Life, Notice, Time};
+use bruit_core::{Generation, Notice, Time};
 
 use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
@@ -44,7 +44,7 @@ pub(in crate::checks) fn record_token<K: Ord>(
 /// Checks that leader fencing tokens increase (CE2). The check runs whenever a process becomes the leader.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tokens {
-    latest: TokenHistory<Life>,
+    latest: TokenHistory<Generation>,
     /// Whether a roster was forced. That starts a generation, which the oldest releases do not report.
     has_forced_roster: bool,
 }

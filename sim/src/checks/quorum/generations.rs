@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::quorum::Roster;
-use bruit_core::{Command, Life, Node, NodeId, Time};
+use bruit_core::{Command, Generation, Node, NodeId, Time};
 
 use crate::base::Index;
 use crate::checks::Exemption;
@@ -14,14 +14,14 @@ use crate::kernel::{Check, Happening, Memory, Violation};
 /// Checks that a stale disk affects no other member (CQ3). The check runs when a process starts to follow a
 /// roster from its disk, or a roster of a different cluster.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lives {
+pub(crate) struct Generations {
     /// The cluster whose roster each process follows. A cluster is identified by its origin, a random number
     /// that all its rosters share.
     followed: BTreeMap<Index, u64>,
     /// The last time that any process followed each cluster's roster.
     last_followed: BTreeMap<u64, Time>,
     /// The last time that each member had each cluster's roster. A member that lost its disk is listed under
-    /// the origin of `Life::UNKNOWN`.
+    /// the origin of `Generation::UNKNOWN`.
     holders: BTreeMap<(u64, NodeId), Time>,
     /// The first time that any process had each cluster's roster.
     first_seen: BTreeMap<u64, Time>,
@@ -32,7 +32,7 @@ pub(crate) struct Lives {
     may_create: BTreeSet<Index>,
 }
 
-impl Lives {
+impl Generations {
     fn check(&mut self, index: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let is_authorized = self.authorized.remove(&index);
         let Some(node) = cx.node(index) else { return Ok(()) };
@@ -44,7 +44,7 @@ impl Lives {
         // An unconfirmed roster is neither stored nor advertised, so its member still has an empty disk (rule
         // E33).
         if !cx.world.voters.is_confirmed(node) {
-            self.holders.insert((Life::UNKNOWN.origin(), node.id()), cx.at);
+            self.holders.insert((Generation::UNKNOWN.origin(), node.id()), cx.at);
         }
         if predates_generations(node) {
             return Ok(());
@@ -90,7 +90,7 @@ impl Lives {
 
         let holds = |origin, id| is_recent(self.holders.get(&(origin, id)), cx);
         let counts_lost_disks = !self.must_know_of_other_cluster(index, cx);
-        let unknown_origin = Life::UNKNOWN.origin();
+        let unknown_origin = Generation::UNKNOWN.origin();
         let present = awaited
             .iter()
             .filter(|id| holds(origin, **id) || counts_lost_disks && holds(unknown_origin, **id));
@@ -105,7 +105,7 @@ impl Lives {
         let is_old = |at: Option<&Time>| at.is_some_and(|at| *at + bound <= cx.at);
         cx.world.indices().filter(|other| *other != index).any(|other| {
             let origin = generation_of(other, cx).origin();
-            let is_other = ![own_origin, Life::UNKNOWN.origin()].contains(&origin);
+            let is_other = ![own_origin, Generation::UNKNOWN.origin()].contains(&origin);
             is_other
                 && is_old(self.first_seen.get(&origin))
                 && is_old(cx.world.undisturbed(index, other).as_ref())
@@ -130,7 +130,7 @@ fn is_recent(at: Option<&Time>, cx: &CheckContext<'_>) -> bool {
     at.is_some_and(|at| *at + cx.bounds.completeness + cx.bounds.freeze >= cx.at)
 }
 
-impl Check<CheckContext<'_>> for Lives {
+impl Check<CheckContext<'_>> for Generations {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
             Happening::Command { node, command } if roster_change(command).is_some() => {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::admin::AdminResponse;
 use bruit_core::quorum::RosterVersion;
-use bruit_core::{Life, Notice};
+use bruit_core::{Generation, Notice};
 
 use crate::base::Index;
 use crate::checks::Exemption;
@@ -12,7 +12,7 @@ use crate::checks::context::CheckContext;
 use crate::checks::election::generation_of;
 use crate::kernel::{Check, Happening, Violation};
 
-type RosterId = (Life, RosterVersion);
+type RosterId = (Generation, RosterVersion);
 
 /// Checks that acknowledged roster changes are kept (CQ5). The check runs at each new roster and each
 /// restart.
@@ -22,7 +22,7 @@ pub(crate) struct KeptChanges {
     /// stored.
     held: BTreeMap<Index, RosterId>,
     /// The generation in which each version was last adopted. A version that is missing here is new.
-    generations: BTreeMap<RosterVersion, Life>,
+    generations: BTreeMap<RosterVersion, Generation>,
     acknowledged: BTreeSet<RosterId>,
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bruit_core::quorum::RosterVersion;
-use bruit_core::{Life, Notice, Phase, Time};
+use bruit_core::{Generation, Notice, Phase, Time};
 
 use super::generations::is_followed_by_old_release;
 use super::is_same_cluster;
@@ -27,9 +27,9 @@ pub(crate) struct RosterNotices {
 #[derive(Clone, Debug, Default)]
 struct Reported {
     /// The generation and version of the process's latest roster.
-    last_roster: Option<(Life, RosterVersion)>,
+    last_roster: Option<(Generation, RosterVersion)>,
     /// The generations that were reported as archived in the current call.
-    archived: Vec<Life>,
+    archived: Vec<Generation>,
     /// The local time since which the process has been running with an unverified roster.
     unverified_since: Option<Time>,
     has_reported_unverified: bool,
@@ -96,7 +96,7 @@ impl Check<CheckContext<'_>> for RosterNotices {
 mod tests {
 
     use bruit_core::quorum::Roster;
-    use bruit_core::{Boot, Command, Config, Event, Life, Node, NodeId, Notice, Time, virtual_addr};
+    use bruit_core::{Boot, Command, Config, Event, Generation, Node, NodeId, Notice, Time, virtual_addr};
 
     use super::super::voter;
     use crate::checks::tests::fixture::Fixture;
@@ -127,7 +127,7 @@ mod tests {
         let version = node.quorum().version();
         history.sets_node(0, node).assert_passes();
 
-        for generation in [first, Life(first.0 + 1)] {
+        for generation in [first, Generation(first.0 + 1)] {
             let roster = Roster::default();
             history
                 .notices(0, &Notice::LeftAside { life: generation, version, roster, keys: 0, to: NodeId(3) });

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::registers::{RegisterError, RegisterResponse, RequestId};
-use bruit_core::{Answer, Command, Life, MemberState, Node, NodeId, Notice, Slot};
+use bruit_core::{Answer, Command, Generation, MemberState, Node, NodeId, Notice, Slot};
 
 use crate::base::Index;
 use crate::checks::Exemption;
@@ -168,7 +168,7 @@ impl DataLoss {
         // The slot has a generation, and then a byte that is 0 if there were no registers.
         match slot.as_ref().and_then(|(_, bytes)| bytes.split_first_chunk()) {
             Some((generation, [1 | 2])) => {
-                self.witnesses.insert(id, Life(u64::from_le_bytes(*generation)).origin())
+                self.witnesses.insert(id, Generation(u64::from_le_bytes(*generation)).origin())
             }
             Some(_) | None => self.witnesses.remove(&id),
         };

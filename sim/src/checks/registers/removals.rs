@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bruit_core::registers::RegisterState;
-use bruit_core::{Command, Life, NodeId, Notice, Time};
+use bruit_core::{Command, Generation, NodeId, Notice, Time};
 
 use crate::base::Index;
 use crate::checks::Exemption;
@@ -22,7 +22,7 @@ pub(crate) struct SafeRemovals {
     /// The members whose disks fail, each with the start of the fault.
     failed_disks: BTreeMap<NodeId, Time>,
     /// The generation and the voters of each process's latest roster.
-    rosters: BTreeMap<Index, (Life, Vec<NodeId>)>,
+    rosters: BTreeMap<Index, (Generation, Vec<NodeId>)>,
     /// Whether the current event is a command that does not wait for evidence.
     is_unchecked: bool,
 }

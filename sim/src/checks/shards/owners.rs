@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bruit_core::shards::ShardChange;
-use bruit_core::{Command, Life, Notice, Time};
+use bruit_core::{Command, Generation, Notice, Time};
 
 use crate::base::{Index, MILLION};
 use crate::checks::Exemption;
@@ -15,7 +15,7 @@ use crate::checks::election::{TokenHistory, generation_of, record_token};
 use crate::kernel::{Check, Happening, Violation};
 
 /// Identifies a shard by generation, set and number. Two generations have separate shards until they merge.
-type ShardKey = (Life, String, u16);
+type ShardKey = (Generation, String, u16);
 
 /// Returns the process, the shard and the change of a shard notice.
 fn change(event: &Happening<'_>, cx: &CheckContext<'_>) -> Option<(Index, ShardKey, ShardChange)> {

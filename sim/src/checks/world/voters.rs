@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::election::Leadership;
 use bruit_core::quorum::RosterVersion;
-use bruit_core::{Life, Node, NodeId, Notice, Slot, Time};
+use bruit_core::{Generation, Node, NodeId, Notice, Slot, Time};
 
 use crate::checks::nodes::Nodes;
 use crate::kernel::{Happening, Memory};
@@ -17,7 +17,7 @@ pub(in crate::checks) fn voters_of(node: &Node) -> Vec<NodeId> {
 
 #[derive(Clone, Debug)]
 struct KnownRoster {
-    generation: Life,
+    generation: Generation,
     version: RosterVersion,
     voters: Vec<NodeId>,
 }
@@ -44,7 +44,7 @@ pub(crate) struct VoterHistory {
     /// The rosters that voters have lost with their disks.
     lost_rosters: Vec<(NodeId, KnownRoster)>,
     /// The generation of the roster that each member has restored, or has begun to store.
-    stored_generations: BTreeMap<NodeId, Life>,
+    stored_generations: BTreeMap<NodeId, Generation>,
     /// Whether a process has run without `election.confirm_roster`, or with a disk from a backup.
     may_skip_confirmation: bool,
     /// Whether a member has led under a roster whose successor one of its voters had lost.

@@ -2,7 +2,7 @@
 
 use bruit_core::limits::REPLICAS_MAX;
 use bruit_core::quorum::RosterVersion;
-use bruit_core::{Boot, Config, ElectionMode, Life, Node, NodeId, Phase, Slot, Time, Version};
+use bruit_core::{Boot, Config, ElectionMode, Generation, Node, NodeId, Phase, Slot, Time, Version};
 
 use crate::base::Index;
 use crate::faults::Plan;
@@ -70,7 +70,7 @@ impl Disk {
         self.stored.quorum().version()
     }
 
-    fn generation(&self) -> Option<Life> {
+    fn generation(&self) -> Option<Generation> {
         self.stored.quorum().roster().map(|_| self.stored.quorum().life())
     }
 
@@ -152,7 +152,7 @@ impl Disks {
     /// wiped (rule E33).
     fn has_unconfirmable_rival(&self) -> bool {
         let native = self.0.iter().filter(|disk| !disk.was_foreign);
-        let mut origins = native.filter_map(|disk| disk.generation().map(Life::origin));
+        let mut origins = native.filter_map(|disk| disk.generation().map(Generation::origin));
         let first = origins.next();
         self.0.iter().any(|disk| disk.stored.extended_config().election.confirm_roster)
             && origins.any(|origin| Some(origin) != first)
@@ -171,7 +171,7 @@ impl Disks {
     /// Returns whether too few voters are left, even if all members run. A wiped voter counts unless its
     /// roster needs a confirmation (rule E33), or rosters of two origins compete (rule E17).
     pub(super) fn needs_forced_roster(&self) -> bool {
-        let origin = |disk: &Disk| disk.generation().map(Life::origin);
+        let origin = |disk: &Disk| disk.generation().map(Generation::origin);
         self.has_unconfirmable_rival()
             || !self.has_voter_majority(|disk, latest| {
                 if disk.stored.extended_config().election.confirm_roster {

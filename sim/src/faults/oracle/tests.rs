@@ -28,7 +28,7 @@ fn after_faults(faults: &[Op]) -> Result<(Oracle, Sim<Node>, Plan), Violation> {
     let oracle = Oracle::new(Checks::new(&config, trial::ROUND_TRIP, 0).only(&["CM7"]), &config);
     let mut sim = trial::simulation(&plan);
     sim.check(oracle.clone());
-    trial::begin(&mut sim, &plan)?;
+    crate::faults::start::begin(&mut sim, &plan)?;
     sim.run_for(Duration::from_secs(12))?;
     faults.iter().try_for_each(|op| sim.apply(op.clone()))?;
     Ok((oracle, sim, plan))

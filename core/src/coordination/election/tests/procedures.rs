@@ -270,6 +270,23 @@ fn reduced_lease_abstains_for_five_former_leases_once() {
 
 // Rule E3.
 #[test]
+fn lease_of_an_earlier_release_counts_as_used_even_without_a_ballot() {
+    const EARLIER_SLOT_BYTES: usize = 12;
+
+    // The directory of a voter of 0.1.7 that was not durable.
+    let mut cluster = Cluster::running(1);
+    cluster.lan.stored.retain(|(_, slot, ..)| *slot != Slot::Ballot);
+    for (.., bytes) in cluster.lan.stored.iter_mut().filter(|(_, slot, ..)| *slot == Slot::Lease) {
+        bytes.truncate(EARLIER_SLOT_BYTES);
+    }
+
+    cluster.start([1], |start| start.config.election.lease = FAST_LEASE);
+    assert!(!cluster.elects_within(25));
+    assert!(cluster.elects_within(15));
+}
+
+// Rule E3.
+#[test]
 fn no_vote_precedes_the_write_of_a_longer_lease_and_the_stall_is_reported() {
     let mut cluster = Cluster::running(1);
     cluster.lan.stalled_slot = Some(Slot::Lease);

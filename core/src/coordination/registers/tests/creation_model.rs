@@ -7,12 +7,12 @@
 use std::collections::HashSet;
 use std::vec::Vec;
 
-use crate::api::life::Life;
+use crate::api::generation::Generation;
 use crate::api::register_use::RegisterUse;
 use crate::coordination::registers::prior_use::PriorUse;
 
 const MEMBERS: usize = 4;
-const GENERATION: Life = Life::from_random(0);
+const GENERATION: Generation = Generation::from_random(0);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Variant {

@@ -12,7 +12,7 @@ use super::history::{Call, assert_linearizable};
 use crate::api::action::Notice;
 use crate::api::command::Expect;
 use crate::api::config::RegistersConfig;
-use crate::api::life::Life;
+use crate::api::generation::Generation;
 use crate::base::id::{NodeId, Slot};
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
@@ -25,7 +25,7 @@ use crate::coordination::registers::replica::Replica;
 use crate::coordination::registers::{Fence, RegisterError, RegisterRequest, RegisterResponse};
 
 const MEMBERS: [NodeId; 5] = [NodeId(0), NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
-const GENERATION: Life = Life::from_random(0);
+const GENERATION: Generation = Generation::from_random(0);
 const KEYS: usize = 6;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(800);
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::vec::Vec;
 
 use crate::api::config::ExtendedConfig;
-use crate::api::life::Life;
+use crate::api::generation::Generation;
 use crate::base::id::NodeId;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
@@ -73,7 +73,7 @@ fn with_env(secs: u64, call: impl FnOnce(&mut Env<'_>)) -> Output {
         boot: 1,
         origin: 1,
         is_origin_unstored: false,
-        generation: Life::UNKNOWN,
+        generation: Generation::UNKNOWN,
         prior_use: &mut PriorUse::default(),
         view: 0,
         is_forwarded: false,

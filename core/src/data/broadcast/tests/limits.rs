@@ -10,7 +10,7 @@ use crate::api::error::{ConfigError, Field, Rejected};
 use crate::api::event::Event;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::{
-    ERRANDS_MAX, FRAGMENT_BYTES, FRAGMENTS_MAX, MISSING_MAX, QUEUE_MAX, TOPIC_BYTES_MAX,
+    FORWARD_TASKS_MAX, FRAGMENT_BYTES, FRAGMENTS_MAX, MISSING_MAX, QUEUE_MAX, TOPIC_BYTES_MAX,
 };
 use crate::data::broadcast::incomplete;
 use crate::data::broadcast::log::cache::NewMessage;
@@ -116,7 +116,7 @@ fn declined(datagram: &[u8]) -> Vec<u32> {
 fn relay_request_above_limit_is_declined() {
     let mut lan = Lan::new(3);
     lan.run(5_000);
-    let last = u32::try_from(ERRANDS_MAX + 1).expect("the number fits");
+    let last = u32::try_from(FORWARD_TASKS_MAX + 1).expect("the number fits");
     let seqs: Vec<u32> = (1..=last).collect();
     let requests: Vec<Vec<u8>> = seqs.chunks(16).map(|seqs| relay_requests(&lan, seqs)).collect();
 

@@ -66,10 +66,10 @@ fn map_stays_current_when_its_owner_changes_epoch_without_restarting() {
     let incarnation = node.incarnation();
     let boot = node.boot();
     let header = Header { cluster: cluster_tag("test"), sender, incarnation, boot, receiver, sequence };
-    let mut frontier = Vec::new();
+    let mut map_version = Vec::new();
     let mut message = Vec::new();
-    crate::wire::Frontier { owner: receiver, epoch, version: 99, sum: 0 }.put(&mut frontier);
-    Message::from(crate::wire::Frontiers::of(&frontier)).encode(&mut message);
+    crate::wire::MapVersion { owner: receiver, epoch, version: 99, sum: 0 }.put(&mut map_version);
+    Message::from(crate::wire::Frontiers::of(&map_version)).encode(&mut message);
     lan.event(2, Event::Datagram { from: addr(1), bytes: &compose(&header, &message) });
 
     for _ in 0..1_000 {

@@ -8,7 +8,7 @@ use super::{Evidence, RosterEvent, Rosters};
 use crate::api::command::Answer;
 use crate::api::config::ElectionMode;
 use crate::api::error::Rejected;
-use crate::api::life::Life;
+use crate::api::generation::Generation;
 use crate::api::register_use::{RegisterUse, UseOfOrigin};
 use crate::api::roster::{Roster, RosterChange, RosterVersion, Rule, Seat};
 use crate::api::roster_ref::RosterRef;
@@ -58,7 +58,7 @@ impl Rosters {
         let needs_renewal = needs_confirmation || self.local.roster_ref.is_unverified();
         if self.local.roster.as_ref() != Some(&roster) || is_forced && needs_renewal {
             let generation = match &self.local.roster {
-                None => Life::from_random(self.rng.next_u64()),
+                None => Generation::from_random(self.rng.next_u64()),
                 Some(_) if is_forced => self.local.generation().forced().ok_or(Rejected::RosterFinal)?,
                 Some(_) => self.local.generation(),
             };
@@ -185,7 +185,7 @@ impl Rosters {
     fn publish(
         &mut self,
         roster: Roster,
-        generation: Life,
+        generation: Generation,
         step: u32,
         cx: &mut Ctx<'_>,
     ) -> Result<(), Rejected> {

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::api::boot::Boot;
-use crate::api::life::{Life, Lives};
+use crate::api::generation::{Generation, Generations};
 use crate::api::roster::RosterVersion;
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::Slot;
@@ -28,7 +28,7 @@ struct Content {
     /// The processes that have used this directory, newest first.
     boots: Vec<u64>,
     /// The roster to which `founders` belongs.
-    founded: (RosterVersion, Life),
+    founded: (RosterVersion, Generation),
     founders: Founders,
 }
 
@@ -39,12 +39,12 @@ pub(crate) struct Directory {
     /// The newest boot that is known to be on the disk.
     stored_boot: Option<u64>,
     /// The rosters that earlier processes have begun to store, according to `life.slot`.
-    begun: Vec<(RosterVersion, Life)>,
+    begun: Vec<(RosterVersion, Generation)>,
 }
 
 impl Directory {
     /// Restores the slot. Content that cannot be decoded confirms nothing.
-    pub(super) fn restore(boot: &Boot, generations: &Lives) -> Self {
+    pub(super) fn restore(boot: &Boot, generations: &Generations) -> Self {
         let slot = SmallSlot::restore(Slot::Founders, boot);
         let mut content = Content::decode(slot.bytes()).unwrap_or_default();
 
@@ -66,7 +66,7 @@ impl Directory {
 
     /// Whether this directory is among the founders of a roster, and has never had a successor of it.
     pub(super) fn is_among(&self, founders: &Founders, roster_ref: RosterRef) -> bool {
-        let is_successor = |&(version, generation): &(RosterVersion, Life)| {
+        let is_successor = |&(version, generation): &(RosterVersion, Generation)| {
             generation == roster_ref.known_generation() && version > roster_ref.version
         };
         self.content.boots.iter().any(|boot| founders.lists(*boot)) && !self.begun.iter().any(is_successor)
@@ -92,7 +92,13 @@ impl Directory {
     }
 
     /// Stores the founders of the local roster, and whether the disk has any roster.
-    pub(super) fn store(&mut self, founders: &Founders, local: RosterRef, on_disk: Life, cx: &mut Ctx<'_>) {
+    pub(super) fn store(
+        &mut self,
+        founders: &Founders,
+        local: RosterRef,
+        on_disk: Generation,
+        cx: &mut Ctx<'_>,
+    ) {
         if !founders.bytes().is_empty() {
             self.content.founded = (local.version, local.known_generation());
             self.content.founders = founders.clone();
@@ -146,7 +152,7 @@ impl Content {
         let ballot = reader.u64().ok()?;
         let boots = (0..reader.u8().ok()?).map(|_| reader.u64().ok()).collect::<Option<_>>()?;
 
-        let founded = (RosterVersion(reader.u32().ok()?), Life(reader.u64().ok()?));
+        let founded = (RosterVersion(reader.u32().ok()?), Generation(reader.u64().ok()?));
         let len = reader.u8().ok()?;
         let founders = Founders::read(reader.bytes(len.into()).ok()?);
         Some(Self { has_had_roster, ballot, boots, founded, founders })

@@ -7,21 +7,21 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::life::{Life, Lives};
+use crate::api::generation::{Generation, Generations};
 use crate::api::roster::RosterVersion;
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::Slot;
 use crate::transport::context::Ctx;
 
 /// A roster version and its generation.
-type RosterKey = (RosterVersion, Life);
+type RosterKey = (RosterVersion, Generation);
 
 /// The write that is in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Step {
     Idle,
     /// The generation slot, which lists both the new version and the version on disk.
-    Life(RosterKey),
+    Generation(RosterKey),
     /// The roster slot.
     Roster(RosterKey),
 }
@@ -67,7 +67,11 @@ impl Disk {
             let cluster = cx.config.cluster.clone();
             let name = self.name.clone();
             self.serial += 1;
-            cx.out.store(Slot::Life, self.serial, &Lives { cluster, name, ..Lives::default() }.bytes());
+            cx.out.store(
+                Slot::Life,
+                self.serial,
+                &Generations { cluster, name, ..Generations::default() }.bytes(),
+            );
         }
     }
 
@@ -93,7 +97,7 @@ impl Disk {
     }
 
     /// Returns the generation that a restart would restore.
-    pub(crate) const fn generation(&self) -> Life {
+    pub(crate) const fn generation(&self) -> Generation {
         self.durable.1
     }
 
@@ -133,19 +137,19 @@ impl Disk {
         let map = next.1;
         let cluster = cx.config.cluster.clone();
         let name = self.name.clone();
-        self.step = Step::Life(next);
+        self.step = Step::Generation(next);
         self.roster = [&next.0.bits().to_le_bytes(), bytes].concat();
         if roster_ref.generation.is_none() {
             return self.write_roster(cx);
         }
 
         self.serial += 1;
-        cx.out.store(Slot::Life, self.serial, &Lives { map, rosters, cluster, name }.bytes());
+        cx.out.store(Slot::Life, self.serial, &Generations { map, rosters, cluster, name }.bytes());
     }
 
     /// Writes the roster slot after the generation slot, unless only the generation has changed.
     fn write_roster(&mut self, cx: &mut Ctx<'_>) {
-        let Step::Life(next) = self.step else { return };
+        let Step::Generation(next) = self.step else { return };
         let roster = core::mem::take(&mut self.roster);
         if next.0 == self.durable.0 {
             self.step = Step::Idle;
@@ -163,7 +167,7 @@ impl Disk {
             (Slot::Map, _) => {
                 self.awaited_map_write = self.awaited_map_write.filter(|awaited| serial < *awaited)
             }
-            (Slot::Life, Step::Life(_)) if serial == self.serial => self.write_roster(cx),
+            (Slot::Life, Step::Generation(_)) if serial == self.serial => self.write_roster(cx),
             (Slot::Roster, Step::Roster(next)) if serial == self.serial => {
                 self.step = Step::Idle;
                 self.durable = next;

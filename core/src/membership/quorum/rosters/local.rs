@@ -6,7 +6,7 @@ use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::api::error::Rejected;
-use crate::api::life::{Life, Lives};
+use crate::api::generation::{Generation, Generations};
 use crate::api::roster::{Roster, RosterVersion, Seat};
 use crate::api::roster_ref::RosterRef;
 use crate::api::status::Tally;
@@ -39,7 +39,7 @@ impl LocalRoster {
     }
 
     /// Restores the roster from its slot, if any. The roster starts unverified, because it may be stale.
-    pub(super) fn new(me: NodeId, slot: Option<&[u8]>, generations: &Lives) -> Option<Self> {
+    pub(super) fn new(me: NodeId, slot: Option<&[u8]>, generations: &Generations) -> Option<Self> {
         let Some(slot) = slot else {
             return Some(Self {
                 me,
@@ -101,10 +101,10 @@ impl LocalRoster {
     }
 
     /// Returns the roster's generation. An unknown generation is derived from the roster.
-    pub(super) fn generation(&self) -> Life {
+    pub(super) fn generation(&self) -> Generation {
         let generation = self.roster_ref.known_generation();
         if generation.is_unknown() {
-            Life::derived_from(self.roster_ref.version, &self.bytes)
+            Generation::derived_from(self.roster_ref.version, &self.bytes)
         } else {
             generation
         }

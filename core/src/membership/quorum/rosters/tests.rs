@@ -2,7 +2,7 @@
 
 use super::Rosters;
 use crate::api::command::Command;
-use crate::api::life::Life;
+use crate::api::generation::Generation;
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -20,7 +20,7 @@ fn stored() -> Rosters {
 }
 
 fn foreign(roster_ref: RosterRef, random: u64) -> RosterRef {
-    RosterRef { generation: Some(Life::from_random(random)), ..roster_ref }
+    RosterRef { generation: Some(Generation::from_random(random)), ..roster_ref }
 }
 
 // Rule E33.

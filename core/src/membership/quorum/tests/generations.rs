@@ -11,7 +11,7 @@ use crate::api::action::Notice;
 use crate::api::command::{Command, Write};
 use crate::api::config::Config;
 use crate::api::error::Rejected;
-use crate::api::life::{Life, Lives};
+use crate::api::generation::{Generation, Generations};
 use crate::base::id::{NodeId, Slot};
 use crate::membership::quorum::{QuorumState, Reason, Roster, RosterChange, RosterVersion, Tally};
 use crate::node::Node;
@@ -50,7 +50,10 @@ impl Lan {
             let stored = self.stored.iter().rfind(|(by, slot, ..)| (*by, *slot) == (id, wanted));
             stored.map(|(.., bytes)| (wanted, bytes.clone()))
         };
-        [Slot::Epoch, Slot::Roster, Slot::Map, Slot::Kv, Slot::Life].into_iter().filter_map(latest).collect()
+        [Slot::Epoch, Slot::Roster, Slot::Map, Slot::Kv, Slot::KvRecent, Slot::KvLatest, Slot::Life]
+            .into_iter()
+            .filter_map(latest)
+            .collect()
     }
 
     fn restart(&mut self, id: u64, epoch: u64, restored: Slots) {
@@ -61,12 +64,12 @@ impl Lan {
         self.nodes[&id].quorum().version()
     }
 
-    fn generation(&self, id: u64) -> Life {
+    fn generation(&self, id: u64) -> Generation {
         self.nodes[&id].quorum().life()
     }
 }
 
-fn as_archived(notice: &Notice<'_>) -> Option<(Life, usize, NodeId)> {
+fn as_archived(notice: &Notice<'_>) -> Option<(Generation, usize, NodeId)> {
     if let Notice::LeftAside { life: generation, keys, to, .. } = notice {
         Some((*generation, *keys, *to))
     } else {
@@ -199,6 +202,34 @@ fn stale_member_map_is_withheld_even_without_a_quorum() {
     assert!([1, 2, 3].iter().all(|id| lan.notices_of(*id, as_archived).is_empty()));
 }
 
+// Rules D10 and E17.
+#[test]
+fn evicted_delete_of_another_cluster_has_no_effect() {
+    let mut staging = cluster(2, &voters([1, 2]), 3);
+    staging.run(600_000);
+    staging.command(2, Command::Kv(std::vec![Write::put("db", "staging")]));
+    staging.command(2, Command::Kv(std::vec![Write::delete("db")]));
+    staging.run(5_000);
+
+    let mut prod = cluster(3, &voters([1, 2, 3]), 0);
+    prod.run(15_000);
+    prod.command(1, Command::Kv(std::vec![Write::put("db", "prod")]));
+    prod.run(5_000);
+
+    // A newer delete evicts the restored tombstone before the member learns of its mistake.
+    prod.side.insert(2, 1);
+    prod.restart(2, 9, staging.disk(2));
+    let node = prod.nodes.remove(&2).expect("the member runs");
+    prod.nodes.insert(2, node.remembering(1));
+    prod.run(1_000);
+    prod.command(2, Command::Kv(std::vec![Write::put("other", "x")]));
+    prod.command(2, Command::Kv(std::vec![Write::delete("other")]));
+
+    prod.side.clear();
+    prod.run(120_000);
+    assert_eq!([1, 2, 3].map(|id| prod.nodes[&id].kv().get("db").is_some()), [true; 3]);
+}
+
 // Rule E17.
 #[test]
 fn voters_without_disks_adopt_surviving_roster() {
@@ -329,7 +360,7 @@ fn generation_is_persisted_before_roster() {
     let mut known = Vec::new();
     for (_, slot, _, bytes) in slots {
         if *slot == Slot::Life {
-            known = Lives::read(bytes).expect("a valid encoding").rosters;
+            known = Generations::read(bytes).expect("a valid encoding").rosters;
         } else {
             let version = RosterVersion(u32::from_le_bytes(*bytes.first_chunk().expect("a version")));
             assert!(

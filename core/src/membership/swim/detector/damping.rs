@@ -144,7 +144,7 @@ impl Members {
         self.deadlines.cancel(Timer::Probation(id));
         self.table.set_visibility(id, visibility);
         if self.table.get(id).is_some_and(Entry::is_live) {
-            self.obituaries.remove(&id);
+            self.failure_reports.remove(&id);
         }
     }
 }

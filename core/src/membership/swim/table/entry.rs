@@ -5,7 +5,7 @@ use core::net::SocketAddr;
 use super::head::{Flags, Head, KnownBoots};
 use super::reach::Reachability;
 use super::rows::Rows;
-use crate::api::life::Life;
+use crate::api::generation::Generation;
 use crate::api::register_use::{RegisterUse, UseOfOrigin};
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::{Incarnation, MemberState, NodeId, Rank};
@@ -155,7 +155,7 @@ impl<'a> Entry<'a> {
 
     /// What the member knows about earlier registers in the origin of its roster.
     pub(in crate::membership::swim) fn register_use(self) -> UseOfOrigin {
-        let generation = self.roster_ref().map_or(Life::UNKNOWN, RosterRef::known_generation);
+        let generation = self.roster_ref().map_or(Generation::UNKNOWN, RosterRef::known_generation);
         let level = if !self.supports(Capability::Extended) {
             RegisterUse::implied_by_old_release(generation)
         } else if self.supports(Capability::RegistersUsed) {

@@ -7,7 +7,7 @@ use crate::api::config::Config;
 use crate::api::event::Event;
 use crate::base::id::{Incarnation, MemberState, NodeId};
 use crate::base::limits::{
-    EXTENSION_BYTES_MAX, OBITUARIES_MAX, RELAYS_MAX, SUSPICION_AUTHORS_MAX, TURNS_MAX,
+    EXTENSION_BYTES_MAX, FAILURE_REPORTS_MAX, RELAYS_MAX, SUSPICION_AUTHORS_MAX, TURNS_MAX,
 };
 use crate::base::time::Time;
 use crate::membership::swim::sender::PerMemberLimit;
@@ -51,14 +51,14 @@ fn full_rate_limiter_rejects_members_until_next_interval() {
 #[test]
 fn oldest_failure_report_is_evicted_when_there_are_too_many() {
     let mut members = Lan::new(1).nodes[&1].subsystems().membership.members.clone();
-    let last = 100 + OBITUARIES_MAX as u64;
+    let last = 100 + FAILURE_REPORTS_MAX as u64;
     with_ctx(Time::from_secs(1), |cx| {
         // The verdicts arrive in the order of their timestamps, and the oldest has the highest id.
         for (timestamp, id) in (0..).zip((100..=last).rev()) {
-            members.record_obituary(NodeId(id), Incarnation::first(1), NodeId(1), timestamp, cx);
+            members.record_failure_report(NodeId(id), Incarnation::first(1), NodeId(1), timestamp, cx);
         }
     });
-    assert!(members.obituaries.keys().map(|id| id.0).eq(100..last));
+    assert!(members.failure_reports.keys().map(|id| id.0).eq(100..last));
 }
 
 #[test]

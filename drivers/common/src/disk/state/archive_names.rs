@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use bruit_core::{Lives, NodeId, Slot, wire::cluster_tag};
+use bruit_core::{Generations, NodeId, Slot, wire::cluster_tag};
 
 use super::file_system::FileSystem;
 use super::{StateError, io_error};
@@ -58,7 +58,7 @@ pub(super) fn tagged_path(dir: &Path, name: &str, tag: &str) -> PathBuf {
 pub(super) fn read_generations(
     fs: &dyn FileSystem,
     path: &Path,
-) -> Result<Option<(NodeId, Lives)>, StateError> {
+) -> Result<Option<(NodeId, Generations)>, StateError> {
     let Some(bytes) = fs.read(path).map_err(|source| io_error("read", path, source))? else {
         return Ok(None);
     };
@@ -66,6 +66,6 @@ pub(super) fn read_generations(
     let corrupt = |reason| StateError::Corrupt { path: path.to_owned(), reason };
     let (owner, content) =
         bruit_core::state_file::decode(Slot::Life, &bytes).map_err(|damage| corrupt(damage.reason()))?;
-    let lives = Lives::read(content).map_err(|_| corrupt("this version cannot read its owner"))?;
+    let lives = Generations::read(content).map_err(|_| corrupt("this version cannot read its owner"))?;
     Ok(Some((owner, lives)))
 }

@@ -14,7 +14,7 @@
 
 use std::path::{Path, PathBuf};
 
-use bruit_core::{Life, Lives, Slot};
+use bruit_core::{Generation, Generations, Slot};
 
 use super::archive_names::{
     CLUSTER_SLOTS, REGISTER_SLOTS, archive_path, cluster_archive_tag, read_generations,
@@ -49,10 +49,10 @@ enum MigrationStep {
     /// Records in the file `path` which generations the archived state belongs to.
     ArchiveGenerations {
         path: PathBuf,
-        generations: Lives,
+        generations: Generations,
     },
     /// Records in `life.slot` which cluster and member own the directory.
-    RecordOwner(Lives),
+    RecordOwner(Generations),
     Remove(PathBuf),
 }
 
@@ -148,7 +148,7 @@ impl StateDir {
     }
 
     /// Archives a copy of the roster, the member map and the KV store under the tag of their generation.
-    pub(crate) fn archive_generation(&self, generation: Life) -> Result<(), StateError> {
+    pub(crate) fn archive_generation(&self, generation: Generation) -> Result<(), StateError> {
         for slot in CLUSTER_SLOTS.into_iter().filter(|slot| !REGISTER_SLOTS.contains(slot)) {
             let from = self.file(slot);
             let to = archive_path(&self.path, slot, &format!("life-{:016x}", generation.0));
@@ -176,7 +176,7 @@ impl StateDir {
     }
 
     /// Reads the recorded owner and generations, if any.
-    fn generations(&self) -> Result<Option<Lives>, StateError> {
+    fn generations(&self) -> Result<Option<Generations>, StateError> {
         if self.ignored.contains(&Slot::Life) {
             return Ok(None);
         }
@@ -187,7 +187,7 @@ impl StateDir {
     fn next_step(&self, cluster: &str, name: &str) -> Result<Option<MigrationStep>, StateError> {
         let recorded = self.generations()?;
         let owned_by =
-            |generations| Lives { cluster: cluster.to_owned(), name: name.to_owned(), ..generations };
+            |generations| Generations { cluster: cluster.to_owned(), name: name.to_owned(), ..generations };
 
         // Archive the former cluster's files before the owner changes.
         if let Some(generations) =
@@ -218,7 +218,7 @@ impl StateDir {
     }
 
     /// Returns the next step that archives the state of the cluster named in `generations`.
-    fn next_archive_step(&self, generations: &Lives) -> Result<Option<MigrationStep>, StateError> {
+    fn next_archive_step(&self, generations: &Generations) -> Result<Option<MigrationStep>, StateError> {
         let mut present = CLUSTER_SLOTS.into_iter().filter(|slot| self.fs.exists(&self.file(*slot)));
         let Some(slot) = present.next() else { return Ok(None) };
         if self.archived_generations(&generations.cluster)?.as_ref() != Some(generations) {
@@ -241,7 +241,7 @@ impl StateDir {
 
     /// Reads which generations a cluster's archived state belongs to. Returns `None` if the file that records
     /// them is missing or damaged.
-    fn archived_generations(&self, cluster: &str) -> Result<Option<Lives>, StateError> {
+    fn archived_generations(&self, cluster: &str) -> Result<Option<Generations>, StateError> {
         match read_generations(&*self.fs, &self.archive(Slot::Life, cluster)) {
             Err(StateError::Corrupt { .. }) => Ok(None),
             result => Ok(result?.map(|(_, generations)| generations)),

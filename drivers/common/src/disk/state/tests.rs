@@ -2,7 +2,7 @@ use std::fs;
 
 use bruit_core::quorum::{Roster, RosterVersion};
 use bruit_core::wire::Segment;
-use bruit_core::{Action, Boot, Command, Config, Event, Life, Lives, Node, NodeId, Time, Write};
+use bruit_core::{Action, Boot, Command, Config, Event, Generation, Generations, Node, NodeId, Time, Write};
 
 use super::*;
 use crate::base::trouble::Trouble;
@@ -347,9 +347,9 @@ fn archive_includes_latest_kv_changes() {
 
 /// Returns sample content for `life.slot`: the directory's owner, and the generations that wrote the member
 /// map and the roster.
-fn generations(cluster: &str) -> Lives {
-    let rosters = vec![(RosterVersion::of(9, b"roster"), Life(7 << 16 | 1))];
-    Lives { map: Life(7 << 16), rosters, cluster: cluster.to_owned(), name: "a".to_owned() }
+fn generations(cluster: &str) -> Generations {
+    let rosters = vec![(RosterVersion::of(9, b"roster"), Generation(7 << 16 | 1))];
+    Generations { map: Generation(7 << 16), rosters, cluster: cluster.to_owned(), name: "a".to_owned() }
 }
 
 #[test]

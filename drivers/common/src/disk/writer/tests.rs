@@ -134,7 +134,7 @@ fn register_files_survive_a_new_generation_and_are_backed_up_when_replaced() {
     };
 
     write(&REGISTER_SLOTS, b"old");
-    store.archive_generation(Life(1 << 16));
+    store.archive_generation(Generation(1 << 16));
     write(&[Slot::Roster], b"roster");
     store.back_up_registers();
     write(&REGISTER_SLOTS, b"new");
@@ -341,7 +341,7 @@ fn directory_taken_over_by_another_process_is_not_written() {
 
     drop(other);
     let other = StateDir::open(&path, NodeId(2)).expect("the lock is free");
-    other.write(Slot::Life, &bruit_core::Lives::default().bytes()).expect("written");
+    other.write(Slot::Life, &bruit_core::Generations::default().bytes()).expect("written");
     drop(other);
     drop(store);
     assert!(results.recv().is_err(), "reported only once");
@@ -360,7 +360,7 @@ fn the_previous_generations_files_are_archived_before_being_overwritten() {
     });
     let store = store.expect("a thread");
 
-    let generation = Life(0xABCD << 16);
+    let generation = Generation(0xABCD << 16);
     store.archive_generation(generation);
     store.write(Slot::Roster, 1, b"new");
     assert_eq!(written.recv(), Ok((Slot::Roster, 1, true)));

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use bruit_core::{Life, Lives, NodeId, Slot, state_file};
+use bruit_core::{Generation, Generations, NodeId, Slot, state_file};
 
 use super::fake_disk::{FakeDisk, Files, Rng, SECTOR_BYTES};
 use crate::base::trouble::Trouble;
@@ -32,11 +32,11 @@ fn start(disk: &FakeDisk, path: &Path, cluster: &str) -> Result<(StateDir, Resto
 }
 
 fn owner_record(generation: u8) -> Vec<u8> {
-    Lives {
-        map: Life(u64::from(generation) << 16),
+    Generations {
+        map: Generation(u64::from(generation) << 16),
         cluster: CLUSTER.into(),
         name: "a".into(),
-        ..Lives::default()
+        ..Generations::default()
     }
     .bytes()
 }
@@ -87,7 +87,7 @@ impl Workload {
         drop(process);
         let mut process = self.start(path, CLUSTER)?;
         self.write_other_slots(&mut process, 1)?;
-        self.retry(|| process.0.archive_generation(Life(1)))?;
+        self.retry(|| process.0.archive_generation(Generation(1)))?;
         self.archived.extend([self.archived_file(Slot::Kv, "life-0000000000000001")]);
         self.write_other_slots(&mut process, 2)?;
         self.commit(&mut process, 3)?;

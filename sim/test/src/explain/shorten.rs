@@ -1,0 +1,166 @@
+//! Shortens a long timeline. The operations of the plan and their effects always stay, and routine goes
+//! first.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::timeline::Line;
+
+/// The number of lines up to which a timeline is filled with its latest events.
+const LINES_MAX: usize = 60;
+/// The number of lines that stay before and after a key event, after an operation, and at the end.
+const CONTEXT_LINES: usize = 4;
+/// The number of the latest faults, and of the latest lock changes, that count as key events.
+const KEY_EVENTS_MAX: usize = 3;
+/// The maximum number of failed writes, and of unknown outcomes, that stay.
+pub(super) const OUTCOMES_MAX: usize = 8;
+/// The maximum number of shard changes, and of KV writes, that stay although no operation has caused them.
+const CHANGES_MAX: usize = 24;
+/// A note or a write that occurs more often than this is routine.
+const REPETITIONS_MAX: usize = 8;
+/// The time after an operation in which a line counts as its effect.
+const EFFECT_TIME: Duration = Duration::from_secs(1);
+
+pub(super) fn shorten(lines: Vec<Line>) -> Vec<Line> {
+    if lines.len() <= LINES_MAX {
+        return lines;
+    }
+
+    let notable = without_routine(&lines);
+    let mut kept = operations_and_effects(&lines, &notable);
+    kept.extend(distant_causes(&lines, &notable));
+    kept.extend((lines.len() - CONTEXT_LINES..lines.len()).chain([0]));
+
+    let room = LINES_MAX.saturating_sub(kept.len()).max(4 * CONTEXT_LINES);
+    kept.extend(notable.iter().rev().take(room));
+
+    let positions: Vec<usize> = (0..lines.len()).collect();
+    let mut shortened = Vec::new();
+    for part in positions.chunk_by(|one, next| kept.contains(one) == kept.contains(next)) {
+        if kept.contains(&part[0]) || part.len() == 1 {
+            shortened.extend(part.iter().map(|at| lines[*at].clone()));
+        } else {
+            let text = format!("({} lines omitted)", part.len());
+            shortened.push(Line { at: lines[part[0]].at, node: None, kind: "more", text });
+        }
+    }
+    shortened
+}
+
+/// Returns what the repetitions of a note or a write have in common: a note's words, or the key.
+fn pattern(line: &Line) -> Option<(String, bool)> {
+    match line.kind {
+        "note" => Some((line.text.replace(|c: char| c.is_ascii_digit(), ""), false)),
+        "key" => Some((line.text.split(['"', ',']).next()?.to_owned(), is_local_write(line))),
+        _ => None,
+    }
+}
+
+fn is_local_write(line: &Line) -> bool {
+    line.kind == "key" && !line.text.contains(", carried by")
+}
+
+/// Returns the positions of all lines, except that a member's routine keeps only its last occurrence.
+fn without_routine(lines: &[Line]) -> BTreeSet<usize> {
+    let mut repetitions: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+    for (at, line) in lines.iter().enumerate() {
+        repetitions.entry((line.node, pattern(line))).or_default().push(at);
+    }
+
+    let mut notable = BTreeSet::new();
+    for ((_, pattern), positions) in repetitions {
+        let is_routine = pattern.is_some() && positions.len() > REPETITIONS_MAX;
+        notable.extend(positions.iter().rev().take(if is_routine { 1 } else { usize::MAX }));
+    }
+    notable
+}
+
+/// Selects each operation with what follows at once, and each lost lease.
+fn operations_and_effects(lines: &[Line], notable: &BTreeSet<usize>) -> BTreeSet<usize> {
+    let mut kept = BTreeSet::new();
+    for (at, line) in lines.iter().enumerate() {
+        if !line.is_fault()
+            && !matches!(line.kind, "request" | "command" | "restart" | "resume" | "heal" | "lease")
+        {
+            continue;
+        }
+
+        let soon = (at..lines.len()).take_while(|next| lines[*next].at.since(line.at) < EFFECT_TIME);
+        let effects = soon.filter(|next| notable.contains(next) || lines[*next].node == line.node);
+        kept.extend(effects.take(1 + CONTEXT_LINES));
+    }
+    kept
+}
+
+/// Selects the latest events of the kinds that can cause a much later failure.
+fn distant_causes(lines: &[Line], notable: &BTreeSet<usize>) -> Vec<usize> {
+    fn starts_with_any(line: &Line, prefixes: &[&str]) -> bool {
+        prefixes.iter().any(|prefix| line.text.starts_with(prefix))
+    }
+    let latest = |is_wanted: fn(&Line) -> bool, count| {
+        notable.iter().rev().copied().filter(move |at| is_wanted(&lines[*at])).take(count)
+    };
+
+    let lock_changes =
+        latest(|line| starts_with_any(line, &["holds the lock", "has lost the lock"]), KEY_EVENTS_MAX);
+    let key_events = latest(Line::is_fault, KEY_EVENTS_MAX).chain(lock_changes);
+    let is_shard_change =
+        |line: &Line| starts_with_any(line, &["gains shard", "must release shard", "has lost shard"]);
+
+    key_events
+        .flat_map(|at| at.saturating_sub(CONTEXT_LINES)..=at + CONTEXT_LINES)
+        .chain(latest(|line| line.kind == "register", OUTCOMES_MAX))
+        .chain(latest(|line| line.kind == "unknown", OUTCOMES_MAX))
+        .chain(latest(is_shard_change, CHANGES_MAX))
+        .chain(latest(is_local_write, CHANGES_MAX))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use bruit_core::Time;
+
+    use super::*;
+
+    #[test]
+    fn routine_never_displaces_a_request_a_write_or_a_lost_lease() {
+        let line = |at| {
+            let (kind, text) = match at {
+                10 => ("request", "receives request 1".to_owned()),
+                30 => ("lease", "stops leading".to_owned()),
+                50 => ("key", "has online/n2 deleted".to_owned()),
+                _ if at % 2 == 0 => ("key", format!("has round \"{at}\"")),
+                _ => ("note", format!("notes: round {at}")),
+            };
+            Line { at: Time::from_secs(at), node: None, kind, text }
+        };
+
+        let kept = shorten((0..400).map(line).collect());
+        assert!([10, 30, 50].map(line).iter().all(|line| kept.contains(line)) && kept.len() < 20, "{kept:?}");
+    }
+
+    #[test]
+    fn shortened_explanation_keeps_the_lines_around_a_fault() {
+        let line = |at| {
+            let kind = if at == 100 { "crash" } else { "note" };
+            Line { at: Time::from_secs(at), node: None, kind, text: at.to_string() }
+        };
+        let kept: Vec<String> =
+            shorten((0..200).map(line).collect()).into_iter().map(|line| line.text).collect();
+        assert!(kept.join(" ").contains("0 (95 lines omitted) 96 97 98 99 100 101"), "{kept:?}");
+        assert_eq!(kept.last().map(String::as_str), Some("199"));
+    }
+
+    #[test]
+    fn later_events_never_displace_a_fault() {
+        let line = |at: u64| {
+            let (kind, text) =
+                if at % 20 == 10 { ("crash", "crashes") } else { ("notice", "holds the lock") };
+            Line { at: Time::from_secs(at), node: None, kind, text: text.to_owned() }
+        };
+        let kept = shorten((0..400).map(line).collect());
+
+        assert_eq!(kept.iter().filter(|line| line.is_fault()).count(), 20);
+        assert!(kept.len() < 100, "{kept:?}");
+    }
+}

@@ -1,0 +1,250 @@
+//! Settings by their path in the configuration, for [`Op::Set`] and [`Op::SetFor`].
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use bruit_core::{BroadcastConfig, Config, ElectionMode, ExtendedConfig, NodeId};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::Act;
+use super::validate::duration_at_most;
+use crate::kernel::Op;
+
+/// Validates all setting overrides of a plan or scenario, and applies those that belong to `config`.
+#[doc(hidden)]
+pub fn apply(acts: &[Act], config: &mut Config) -> Result<(), String> {
+    for act in acts {
+        if let Op::Set { setting, value } = &act.op
+            && !is_extended(setting)
+        {
+            *config = with_setting(config, setting, value)?;
+        }
+    }
+    config.validate().map_err(|error| error.to_string())?;
+
+    let ExtendedConfigs { common, by_member } = ExtendedConfigs::new(acts.iter().map(|act| &act.op))?;
+    let validate_extended = |config: &Config| {
+        by_member.values().chain([&common]).try_for_each(|extended| extended.validate(config))
+    };
+    validate_extended(config).map_err(|error| error.to_string())?;
+
+    for op in acts.iter().flat_map(|act| act.op.flatten()) {
+        if let Op::SetLease { lease, .. } = *op {
+            duration_at_most("lease", lease, config.election.lease)
+                .map_err(|error| format!("set-lease: {error} (`election.lease`)"))?;
+
+            let changed = with_lease(config, Some(lease));
+            changed
+                .validate()
+                .and_then(|()| validate_extended(&changed))
+                .map_err(|error| format!("set-lease: {error}"))?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns a copy of `config` with the lease of an [`Op::SetLease`].
+#[doc(hidden)]
+pub fn with_lease(config: &Config, lease: Option<Duration>) -> Config {
+    let mut config = config.clone();
+    match lease {
+        Some(Duration::ZERO) => config.election.mode = ElectionMode::Off,
+        Some(lease) => config.election.lease = lease,
+        None => {}
+    }
+    config
+}
+
+/// The [`ExtendedConfig`] of every member of a run.
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct ExtendedConfigs {
+    common: ExtendedConfig,
+    by_member: BTreeMap<NodeId, ExtendedConfig>,
+}
+
+impl ExtendedConfigs {
+    #[doc(hidden)]
+    pub fn new<'a>(ops: impl Iterator<Item = &'a Op> + Clone) -> Result<Self, String> {
+        let mut common = ExtendedConfig::default();
+        for op in ops.clone() {
+            if let Op::Set { setting, value } = op
+                && is_extended(setting)
+            {
+                common = with_setting(&common, setting, value)?;
+            }
+        }
+
+        let mut by_member = BTreeMap::new();
+        for op in ops {
+            let Op::SetFor { nodes, setting, value } = op else { continue };
+            if !is_extended(setting) {
+                return Err(format!(
+                    "setting `{setting}`: `set-for` accepts only the settings of `ExtendedConfig`, such as \
+                     `election.lease_term`"
+                ));
+            }
+            for node in nodes {
+                let extended =
+                    by_member.entry(NodeId(u64::from(node.0) + 1)).or_insert_with(|| common.clone());
+                *extended = with_setting(extended, setting, value)?;
+            }
+        }
+        Ok(Self { common, by_member })
+    }
+
+    #[doc(hidden)]
+    pub fn for_member(&self, id: NodeId) -> ExtendedConfig {
+        self.by_member.get(&id).unwrap_or(&self.common).clone()
+    }
+}
+
+/// Returns whether a path names a setting of [`ExtendedConfig`]. A path without a dot names a whole section,
+/// and always refers to [`Config`].
+fn is_extended(setting: &str) -> bool {
+    setting.contains('.') && json!(ExtendedConfig::default()).pointer(&pointer(setting)).is_some()
+}
+
+fn pointer(setting: &str) -> String {
+    format!("/{}", setting.replace('.', "/"))
+}
+
+/// Returns a copy of `config` with one setting changed.
+fn with_setting<T: Serialize + DeserializeOwned>(
+    config: &T,
+    setting: &str,
+    value: &Value,
+) -> Result<T, String> {
+    let tree = serde_json::to_value(config).map_err(|error| error.to_string())?;
+    let read = |value: Value| {
+        let mut tree = tree.clone();
+        *find(&mut tree, setting)? = value;
+        serde_json::from_value::<T>(tree).map_err(|error| error.to_string())
+    };
+    let read_as_agent = || {
+        let mut tree = tree.clone();
+        merge(&mut tree, setting, value)?;
+        serde_json::from_value::<T>(tree).map_err(|error| error.to_string())
+    };
+
+    // Try serde's representations first, because saved plans use them. TOML has no null, so `off` also means
+    // `None`.
+    read(value.clone())
+        .or_else(|_| read(in_serde_form(value)))
+        .or_else(|error| if value == "off" { read(Value::Null) } else { Err(error) })
+        .or_else(|_| read_as_agent())
+        .map_err(|error| format!("setting `{setting}`: {error}"))
+}
+
+/// Returns the value at a path. If the path contains an enum variant, such as `push` in
+/// `broadcast.first.push.fanout`, the setting switches to that variant.
+fn find<'a>(tree: &'a mut Value, setting: &str) -> Result<&'a mut Value, String> {
+    let unknown = || format!("unknown setting `{setting}`; use a path such as `election.mode`");
+    let Some((path, key)) = setting.rsplit_once('.') else {
+        return tree.get_mut(setting).ok_or_else(unknown);
+    };
+
+    let parent = find(tree, path)?;
+    if parent.get(key).is_none() {
+        *parent = default_variant(path, key).ok_or_else(unknown)?;
+    }
+    Ok(&mut parent[key])
+}
+
+/// Applies a value in the syntax of the agent's configuration file: a table changes only the settings that it
+/// lists, and the name of a variant selects it with its default settings.
+fn merge(tree: &mut Value, setting: &str, value: &Value) -> Result<(), String> {
+    if let Some(table) = value.as_object() {
+        find(tree, setting)?;
+        return table.iter().try_for_each(|(key, value)| merge(tree, &format!("{setting}.{key}"), value));
+    }
+
+    let text = value.as_str().unwrap_or_default();
+    if default_variant(setting, text).is_some_and(|variant| variant[text].is_object()) {
+        return find(tree, &format!("{setting}.{text}")).map(drop);
+    }
+
+    let duration = bruit_core::text::duration(text);
+    *find(tree, setting)? = duration.map_or_else(|_| value.clone(), |duration| json!(duration));
+    Ok(())
+}
+
+/// Returns the default value of an enum variant that has fields. The fields come from the broadcast preset
+/// that uses the variant.
+fn default_variant(setting: &str, name: &str) -> Option<Value> {
+    let key = setting.strip_prefix("broadcast.")?;
+    if key == "persist_seen" && name == "every" {
+        // Leave the interval of `every` unset, because it has no default.
+        return Some(json!({ name: null }));
+    }
+
+    // Several presets use the `tell` variant. Search `bimodal` first, because the agent takes the variant's
+    // defaults from that preset.
+    let presets = [
+        BroadcastConfig::bimodal(),
+        BroadcastConfig::pull(),
+        BroadcastConfig::push_ack(),
+        BroadcastConfig::relay(),
+        BroadcastConfig::collected(),
+    ];
+    presets.iter().map(|preset| json!(preset)[key].clone()).find(|variant| variant.get(name).is_some())
+}
+
+/// Converts durations such as `2s` and variants such as `since-join` to the form that serde expects.
+fn in_serde_form(value: &Value) -> Value {
+    let Some(text) = value.as_str() else { return value.clone() };
+    let capitalize = |word: &str| {
+        let mut chars = word.chars();
+        chars.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(chars).collect::<String>()
+    };
+    match bruit_core::text::duration(text) {
+        Ok(duration) => json!(duration),
+        Err(_) => text.split(['-', '_']).map(capitalize).collect::<String>().into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use bruit_core::ElectionMode;
+    use bruit_core::broadcast::{FirstPhase, PersistSeen};
+
+    use super::*;
+
+    #[test]
+    fn agent_config_syntax_is_accepted() {
+        let set =
+            |setting, value| with_setting(&Config::lan("x"), setting, &value).map(|config| config.broadcast);
+        let first = |setting, value| set(setting, value).map(|broadcast| broadcast.first);
+        let every = Duration::from_secs(2);
+
+        assert_eq!(first("broadcast.first", json!("push")), Ok(BroadcastConfig::push_ack().first));
+        assert_eq!(first("broadcast.first.push.fanout", json!(7)), Ok(FirstPhase::Push { fanout: 7 }));
+        let section = json!({ "first": { "collect": { "every": "2s" } } });
+        assert_eq!(first("broadcast", section), Ok(FirstPhase::Collect { every }));
+        let persisted = set("broadcast.persist_seen", json!({ "every": "2s" }));
+        assert_eq!(persisted.map(|config| config.persist_seen), Ok(PersistSeen::Every(every)));
+
+        let misspelled = first("broadcast.first", json!({ "push": { "fanuot": 7 } }));
+        assert!(misspelled.is_err_and(|error| error.contains("broadcast.first.push.fanuot")));
+    }
+
+    #[test]
+    fn override_accepts_a_number_a_duration_or_an_enum_variant() {
+        let set = |setting, value| with_setting(&Config::lan("x"), setting, &value);
+        assert_eq!(set("mtu", json!(1_300)).map(|config| config.mtu), Ok(1_300));
+        assert_eq!(
+            set("election.lease", json!("3s")).map(|config| config.election.lease),
+            Ok(Duration::from_secs(3))
+        );
+        assert_eq!(
+            set("election.mode", json!("lease")).map(|config| config.election.mode),
+            Ok(ElectionMode::Lease)
+        );
+        assert!(set("election.mode", json!("king")).is_err_and(|error| error.contains("king")));
+        assert!(set("election.leese", json!("3s")).is_err_and(|error| error.contains("unknown setting")));
+    }
+}

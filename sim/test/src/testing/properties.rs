@@ -1,0 +1,88 @@
+//! The checks that implement a test's safety and response properties.
+
+use core::cell::Cell;
+use core::time::Duration;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bruit_core::Time;
+
+use crate::kernel::{Check, Cluster, Happening, Violation};
+use crate::process::Process;
+
+/// A condition, which fails with a message. The message is empty if the user has given none.
+pub(crate) type Condition<P> = Arc<dyn Fn(&Cluster<P>) -> Result<(), String> + Send + Sync>;
+
+/// Converts the result of a condition that has no message.
+pub(crate) const fn without_message(holds: bool) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(String::new()) }
+}
+
+/// The state that the test runner shares with the `Whenever` checks.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Healing {
+    /// The time at which all faults healed.
+    pub(super) at: Rc<Cell<Option<Time>>>,
+    /// The number of events that have triggered a `Whenever` check and still wait for its condition to become
+    /// true.
+    pub(super) awaited: Rc<Cell<usize>>,
+}
+
+/// A safety property, which must hold after every input.
+pub(super) struct Always<P> {
+    pub(super) name: &'static str,
+    pub(super) holds: Condition<P>,
+}
+
+impl<P: Process> Check<Cluster<P>> for Always<P> {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
+        let Happening::Handled { node } = happening else { return Ok(()) };
+        (self.holds)(cluster).map_err(|message| {
+            let text = if message.is_empty() { "the condition is false".to_owned() } else { message };
+            Violation::new(self.name, cluster.now(), text).at_node(*node)
+        })
+    }
+}
+
+type Event<P, W> = Arc<dyn Fn(&Happening<'_>, &Cluster<P>) -> Option<W> + Send + Sync>;
+type Holds<P, W> = Arc<dyn Fn(&W, &Cluster<P>) -> bool + Send + Sync>;
+
+/// A condition that must become true within a time limit after each triggering event.
+pub(super) struct Whenever<P, W> {
+    pub(super) name: &'static str,
+    pub(super) within: Duration,
+    pub(super) event: Event<P, W>,
+    pub(super) holds: Holds<P, W>,
+    pub(super) healing: Healing,
+    /// The pending triggers, with their times.
+    pub(super) awaited: Vec<(Time, W)>,
+}
+
+impl<P: Process, W> Check<Cluster<P>> for Whenever<P, W> {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
+        let now = cluster.now();
+        if let Some(awaited) = (self.event)(happening, cluster) {
+            self.awaited.push((now, awaited));
+            self.healing.awaited.set(self.healing.awaited.get() + 1);
+        }
+
+        if !matches!(happening, Happening::Handled { .. }) || self.awaited.is_empty() {
+            return Ok(());
+        }
+
+        let before = self.awaited.len();
+        self.awaited.retain(|(_, awaited)| !(self.holds)(awaited, cluster));
+        self.healing.awaited.set(self.healing.awaited.get() + self.awaited.len() - before);
+
+        let healed = self.healing.at.get();
+        let is_late = |since: Time| healed.is_some_and(|healed| now > healed.max(since) + self.within);
+        match self.awaited.iter().find(|(since, _)| is_late(*since)) {
+            Some((since, _)) => {
+                let within = crate::base::span::print(self.within);
+                let text = format!("not within {within} after the event at {since}");
+                Err(Violation::new(self.name, now, text))
+            }
+            None => Ok(()),
+        }
+    }
+}
