@@ -11,7 +11,7 @@ use bruit_driver::schedule::{
 };
 use jiff::Timestamp;
 use serde_json::json;
-use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag::register_usize;
 
 use crate::base::bytes::Bytes;
@@ -159,7 +159,9 @@ pub(super) fn run_now(
 /// first.
 fn catch_interrupts() -> Result<Arc<AtomicUsize>, Failure> {
     let caught = Arc::new(AtomicUsize::new(0));
-    for signal in [SIGINT, SIGTERM] {
+    for signal in
+        [SIGHUP, SIGINT, SIGTERM].into_iter().filter(|signal| !crate::base::process::is_ignored(*signal))
+    {
         register_usize(signal, Arc::clone(&caught), signal.unsigned_abs() as usize)
             .map_err(Failure::refused)?;
     }

@@ -182,7 +182,10 @@ impl AgentOption {
             if name.contains('=') {
                 return Err(format!("the name {name:?} in {key} must not contain '='"));
             }
-            Ok(format!("{name}={}", scalar_text(&format!("{key}.{name}"), value.get_ref())?))
+
+            let text = scalar_text(&format!("{key}.{name}"), value.get_ref())
+                .map_err(|error| format!("{error}; if {name} is an option, move it above [{key}]"))?;
+            Ok(format!("{name}={text}"))
         };
         table.iter().map(pair).collect()
     }

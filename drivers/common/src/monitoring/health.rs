@@ -389,7 +389,8 @@ pub fn long_wait(node: &Node, now: Time) -> Option<String> {
         ),
         (WaitReason::Abstention, None) => format!(
             "long wait: this voter abstains for another {time}, because {voter} has a longer lease; if that is a \
-             mistake, restart {voter} with the right value, which ends the wait"
+             mistake, restart {voter} with the right value, which ends the abstention; new locks can then still wait for five \
+             of the longer leases"
         ),
         (WaitReason::AbstainingVoter, _) => format!(
             "long wait: there is no leader, and {voter} abstains for another {time}; start the voters that are down, or \
