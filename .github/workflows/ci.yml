@@ -28,10 +28,9 @@ jobs:
       BRUIT_NO_SKIP: 1
     steps:
       - uses: actions/checkout@v7
-      # Warnings are errors, and each Rust release adds lints, so the lints use a fixed compiler. deep.yml names it too.
-      - uses: dtolnay/rust-toolchain@master
+      # A new Rust release must not fail an unchanged commit, so the compiler is fixed. The other workflows name it too.
+      - uses: dtolnay/rust-toolchain@1.95.0
         with:
-          toolchain: ${{ contains(matrix.steps, 'lints') && '1.95.0' || 'stable' }}
           components: clippy, rustfmt
       - uses: Swatinem/rust-cache@v2
         with:
@@ -47,6 +46,18 @@ jobs:
       fail-fast: false
       matrix:
         os: [macos-latest, windows-latest]
+    steps:
+      - uses: actions/checkout@v7
+      - uses: dtolnay/rust-toolchain@1.95.0
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo test --locked --workspace --no-fail-fast
+
+  # Users have the newest compiler. A failure here must not block the release of an unchanged commit.
+  stable:
+    name: tests with stable Rust
+    if: github.workflow != 'Release'
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v7
       - uses: dtolnay/rust-toolchain@stable

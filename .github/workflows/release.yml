@@ -25,7 +25,9 @@ jobs:
       version: ${{ steps.version.outputs.version }}
     steps:
       - uses: actions/checkout@v7
-      - uses: dtolnay/rust-toolchain@stable
+      - uses: dtolnay/rust-toolchain@1.95.0
+      - name: The crates name their repository
+        run: .ci/publish --check-repository
       - id: version
         run: echo "version=$(.ci/release version)" >>"$GITHUB_OUTPUT"
       - name: The tag matches the version
@@ -61,7 +63,7 @@ jobs:
       ARCH: ${{ matrix.image }}
     steps:
       - uses: actions/checkout@v7
-      - uses: dtolnay/rust-toolchain@stable
+      - uses: dtolnay/rust-toolchain@1.95.0
         with:
           targets: ${{ matrix.target }}
       - run: .ci/release "$TARGET"
@@ -134,11 +136,12 @@ jobs:
   crates:
     needs: [image, archives]
     runs-on: ubuntu-latest
-    # crates.io accepts a burst of five new crates, and then one every ten minutes. The job fails at that limit.
-    timeout-minutes: 60
+    # crates.io accepts a burst of five new crates, and then one every ten minutes. Nine crates therefore wait for 40 minutes,
+    # and Cargo compiles each of them before its upload.
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v7
-      - uses: dtolnay/rust-toolchain@stable
+      - uses: dtolnay/rust-toolchain@1.95.0
       - run: .ci/publish
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}

@@ -42,23 +42,26 @@ fn module_name(page: &str) -> String {
     page.trim_end_matches(".md").to_lowercase().replace('-', "_")
 }
 
-/// Points the links between pages to their modules. A link to any other file of the repository becomes plain
-/// text.
+/// Points the links between pages to their modules, and all others to the repository. Without a repository,
+/// those become plain text.
 fn rewrite_links(mut rest: &str) -> String {
     let mut text = String::new();
     while let Some((before, after)) = rest.split_once("](")
         && let Some((target, after)) = after.split_once(')')
     {
         let (before, label) = before.rsplit_once('[').unwrap_or(("", before));
-        text += before;
-        text +=
-            &resolve_link(target).map_or_else(|| label.to_owned(), |target| format!("[{label}]({target})"));
+        let is_image = before.ends_with('!');
+
+        match page_link(target).or_else(|| repository_link(target, is_image)) {
+            Some(target) => text += &format!("{before}[{label}]({target})"),
+            None => text += &format!("{}{label}", before.strip_suffix('!').unwrap_or(before)),
+        }
         rest = after;
     }
     text + rest
 }
 
-fn resolve_link(target: &str) -> Option<String> {
+fn page_link(target: &str) -> Option<String> {
     let (path, anchor) = target.split_at(target.find('#').unwrap_or(target.len()));
     match path.rsplit('/').next()? {
         _ if path.is_empty() || path.contains("://") => Some(target.to_owned()),
@@ -68,4 +71,17 @@ fn resolve_link(target: &str) -> Option<String> {
             .is_file()
             .then(|| format!("crate::guides::{}{anchor}", module_name(page))),
     }
+}
+
+/// Returns the address of a file in this release's tag.
+fn repository_link(target: &str, is_image: bool) -> Option<String> {
+    let repository = env!("CARGO_PKG_REPOSITORY").trim_end_matches('/');
+
+    // A packed page has lost its directory, so the target's name must show where it is.
+    let name = target.trim_start_matches("../");
+    let is_in_docs = name.starts_with("examples/") || !name.contains('/') && !name.contains(".md");
+    let path = if is_in_docs { format!("docs/{name}") } else { name.to_owned() };
+
+    let view = if is_image { "raw" } else { "blob" };
+    (!repository.is_empty()).then(|| format!("{repository}/{view}/v{}/{path}", env!("CARGO_PKG_VERSION")))
 }
