@@ -1,6 +1,6 @@
 //! Cluster generations, and the slot in which a member persists them (rule E17).
 //!
-//! A generation ([`Life`]) starts when a cluster's first roster is created. Persisted state records the
+//! A generation ([`Generation`]) starts when a cluster's first roster is created. Persisted state records the
 //! generation that wrote it, so that a stale disk cannot change a different generation.
 
 use alloc::string::String;
@@ -114,7 +114,7 @@ pub struct Generations {
 }
 
 impl Generations {
-    /// Returns the generation that a roster version belongs to, or [`Life::UNKNOWN`] if none is recorded.
+    /// Returns the generation that a roster version belongs to, or [`Generation::UNKNOWN`] if none is recorded.
     #[must_use]
     pub fn of(&self, version: RosterVersion) -> Generation {
         self.rosters

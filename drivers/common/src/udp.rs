@@ -132,12 +132,14 @@ pub mod exports {
 macro_rules! public_names {
     () => {
         // Released code names everything at the root.
+        #[doc(no_inline)]
+        pub use $crate::udp::exports::core;
         #[doc(hidden)]
         pub use $crate::udp::exports::*;
         #[doc(inline)]
         pub use $crate::udp::exports::{
             Config, DriverNotice, Expect, Layers, Member, Message, Metrics, NodeId, Notice, Query, Readiness,
-            Request, Schedule, ShardSet, TaskResult, core,
+            Request, Schedule, ShardSet, TaskResult,
         };
 
         /// The settings of a node, and its encryption keys.
@@ -153,8 +155,10 @@ macro_rules! public_names {
 
         /// The details of members, and snapshots of the membership.
         pub mod membership {
+            // Rustdoc would show a hidden re-export wherever this module is inlined.
             #[doc(hidden)]
-            pub use $crate::udp::exports::Obituary;
+            pub type Obituary = FailureReport;
+
             #[doc(inline)]
             pub use $crate::udp::exports::{
                 Admission, FailureReport, Incarnation, LeftForGood, LiveView, MemberChange, MemberState,

@@ -255,7 +255,7 @@ impl<P: Process> Cluster<P> {
 
     /// Returns whether the processes have mutually reachable addresses, and no partition affects datagrams
     /// from `from` to `to`. Unlike [`connected`](Self::connected), this method also returns false for a
-    /// [gray](crate::Gray) partition, and for a flapping partition in its open phase.
+    /// [gray](crate::network::Gray) partition, and for a flapping partition in its open phase.
     #[must_use]
     pub fn untouched(&self, from: Index, to: Index) -> bool {
         self.network.untouched(from, to)

@@ -269,11 +269,11 @@ pub enum Memory {
     /// Each slot (a named piece of durable state) loses its latest write, as if the disk were restored from a
     /// backup.
     StaleDisk,
-    /// The disk is empty. The wall clock is correct, so the [epoch](crate::Epochs) is still higher than in
+    /// The disk is empty. The wall clock is correct, so the [epoch](crate::low_level::Epochs) is still higher than in
     /// earlier boots.
     Amnesia,
     /// The disk is empty and the wall clock was set back, so the process starts with a low
-    /// [epoch](crate::Epochs). With [`Epochs::Boots`](crate::Epochs::Boots), the epoch is about the same as
+    /// [epoch](crate::low_level::Epochs). With [`Epochs::Boots`](crate::low_level::Epochs::Boots), the epoch is about the same as
     /// in the first boot.
     AmnesiaClockBack,
     /// The process and its disk resume from the latest snapshot ([`Op::Save`](crate::Op::Save)), like a

@@ -110,7 +110,7 @@ pub enum Op {
     Clone {
         /// The process to clone.
         node: Index,
-        /// The wall clock of the duplicate, which determines its epoch (see [`Epochs`](crate::Epochs)).
+        /// The wall clock of the duplicate, which determines its epoch (see [`Epochs`](crate::low_level::Epochs)).
         #[serde(default, skip_serializing_if = "is_clock_correct")]
         clock: WallClock,
     },
@@ -140,7 +140,7 @@ pub enum Op {
         node: Index,
     },
     /// Sets the wall clock of a process. The clock determines its KV timestamps and its next epoch (see
-    /// [`Epochs`](crate::Epochs)).
+    /// [`Epochs`](crate::low_level::Epochs)).
     WallClock {
         /// The process.
         node: Index,
