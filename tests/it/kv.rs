@@ -433,6 +433,8 @@ fn frequently_written_key_triggers_no_reconciliation() -> Checked {
     lan.until_converged(secs(10))?;
     lan.until_all_synced()?;
 
+    // A repeated request of the initial sync may still be in flight, and would be answered with the first write.
+    lan.sim.run_for(secs(1))?;
     let exchanges = |lan: &Lan| (0..8).map(|member| lan.node(member).stats().kv_served).sum::<u64>();
     let before = exchanges(&lan);
     for round in 0..600_u32 {

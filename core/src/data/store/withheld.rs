@@ -9,6 +9,7 @@
 //!                   └─ another origin replaces it ─► removed, below a new floor
 //! ```
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
@@ -53,17 +54,17 @@ impl Store {
 
         self.local.written = 0;
         self.local.unsent = false;
-        self.withheld = Some(Withheld {
+        self.withheld = Some(Box::new(Withheld {
             roster_ref: RosterRef::NONE,
             local,
             incoming: BTreeMap::new(),
             copies: BTreeMap::new(),
-        });
+        }));
     }
 
     /// Handles new writes of these keys, which replace their withheld entries.
     pub(super) fn stop_withholding(&mut self, keys: &[Key]) {
-        if let Some(Withheld { local: Some(local), .. }) = &mut self.withheld {
+        if let Some(Withheld { local: Some(local), .. }) = self.withheld.as_deref_mut() {
             for key in keys {
                 local.remove(key);
             }
@@ -175,7 +176,7 @@ impl Store {
         peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
-        let Some(Withheld { roster_ref, local, copies, .. }) = &mut self.withheld else { return };
+        let Some(Withheld { roster_ref, local, copies, .. }) = self.withheld.as_deref_mut() else { return };
         if !roster_ref.shares_withheld_with(peers.roster_ref(to)) {
             return;
         }
@@ -251,7 +252,7 @@ impl Store {
 
     /// Requests the next part of an owner's withheld entries.
     fn request_withheld(&mut self, owner: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let Some(Withheld { roster_ref, incoming, .. }) = &self.withheld else { return };
+        let Some(Withheld { roster_ref, incoming, .. }) = self.withheld.as_deref() else { return };
         let Some((addr, epoch)) = peers.receiver(owner).zip(peers.store_epoch_of(owner)) else { return };
         let (_, received) = incoming.get(&owner).map_or((0, 0), |incoming| incoming.position(epoch));
 
