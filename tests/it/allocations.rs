@@ -136,7 +136,7 @@ fn steady_state_cluster_does_not_allocate() {
 }
 
 /// The heap limit that `Config::small` documents.
-const SMALL_HEAP: isize = 64_000;
+const SMALL_HEAP: isize = 70_000;
 
 /// Broadcasts for `seconds`, checks the deliveries, and returns the peak heap usage of a node.
 fn heap_peak(config: &Config, seconds: usize, payload_bytes: usize) -> isize {

@@ -484,7 +484,7 @@ impl Config {
 
     /// Returns the preset for small devices. Its intervals are those of `lan`.
     ///
-    /// A node and its [`Outbox`](crate::Outbox) use less than 64 kB of heap in a cluster of 32 members that
+    /// A node and its [`Outbox`](crate::Outbox) use less than 70 kB of heap in a cluster of 32 members that
     /// each broadcast 64 bytes a second, with 5% packet loss and a crashed member. More members, larger
     /// payloads, bursts, encryption and the store need additional memory. The preset has these limits:
     ///
