@@ -41,7 +41,7 @@ const UNKNOWN: u64 = 1;
 /// The progress of the initial sync.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum InitialSync {
-    /// The sync waits for that of the KV store to find a partner.
+    /// No partner is known yet. The initial sync of the KV store chooses it.
     NotStarted,
     Running(Box<Checklist>),
     Done,

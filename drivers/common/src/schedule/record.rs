@@ -122,7 +122,7 @@ pub(super) struct Record {
     /// The last request that a holder has taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) request: Option<RunRequest>,
-    /// The due time of the latest successful run, and that of the success before it.
+    /// The due times of the latest successful run and of the previous successful run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) period: Option<(Seconds, Option<Seconds>)>,
     /// The checksum of the rule before the latest change.

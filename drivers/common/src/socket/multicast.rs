@@ -133,7 +133,7 @@ impl NodeSocket {
             return;
         };
 
-        // Both calls fail while the interface is missing, and the second also if nothing has changed.
+        // Errors are expected: both calls fail without the interface, and a repeated join fails too.
         let _ = sending.set_multicast_if_v4(interface);
         let _ = receiver.join_multicast_v4(group, interface);
     }
