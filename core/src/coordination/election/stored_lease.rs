@@ -58,6 +58,10 @@ impl StoredLease {
             None => LeaseSettings::of(settings),
         };
 
+        // The votes of a voter that is not durable do not wait for the disk, so it stores its lease from the start.
+        let voted_under =
+            if settings.durable { voted_under } else { voted_under.longest(LeaseSettings::of(settings)) };
+
         let complete_for = stored.and_then(|stored| stored.complete_for).filter(|_| settings.durable);
         let settings = stored.map(|stored| (stored.voted_under, 0));
         Ok((Self { slot, written: None, settings, trial: None }, History { voted_under, complete_for }))
@@ -67,8 +71,8 @@ impl StoredLease {
     /// only completes the history.
     pub(super) fn covers(&self, settings: &ElectionConfig) -> bool {
         self.settings.is_some_and(|(stored, serial)| {
-            stored == LeaseSettings::of(settings)
-                && (!self.slot.is_pending() || self.slot.has_written(serial))
+            let is_on_disk = !self.slot.is_pending() || self.slot.has_written(serial);
+            stored == LeaseSettings::of(settings) && is_on_disk
         })
     }
 
@@ -91,8 +95,8 @@ impl StoredLease {
 }
 
 impl Election {
-    /// Starts to store the lease, because this voter is about to vote under it. A lease that is only configured is
-    /// never stored, so a mistake in it costs no wait after its correction.
+    /// Starts to store the lease, because this voter is about to vote under it. A durable voter never stores
+    /// a lease that is only configured, so a mistake in it costs no wait after its correction.
     pub(super) fn store_lease_for_vote(&mut self, cx: &mut Ctx<'_>) {
         self.waits.before_vote();
         self.stored_lease.write(self.waits.history(), cx);

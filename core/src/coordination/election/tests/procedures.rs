@@ -287,6 +287,26 @@ fn lease_of_an_earlier_release_counts_as_used_even_without_a_ballot() {
 
 // Rule E3.
 #[test]
+fn voter_that_is_not_durable_stores_its_lease_long_before_its_first_vote() {
+    let mut cluster = Cluster::stopped(1);
+    cluster.start([1], |start| start.config.election.durable = false);
+    assert!(!cluster.elects_within(3));
+
+    // The vote does not wait for the disk, so a crash can lose all that is written from now on.
+    let confirmed_writes = cluster.lan.stored.len();
+    assert!(cluster.elects_within(10));
+    cluster.lan.stored.truncate(confirmed_writes);
+
+    cluster.start([1], |start| {
+        start.config.election.durable = false;
+        start.config.election.lease = FAST_LEASE;
+    });
+    assert!(!cluster.elects_within(25));
+    assert!(cluster.elects_within(15));
+}
+
+// Rule E3.
+#[test]
 fn no_vote_precedes_the_write_of_a_longer_lease_and_the_stall_is_reported() {
     let mut cluster = Cluster::running(1);
     cluster.lan.stalled_slot = Some(Slot::Lease);
