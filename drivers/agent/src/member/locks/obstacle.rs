@@ -115,30 +115,28 @@ impl Obstacle {
     fn delayed_by_leader(node: &Node, leader: &str, now: Time) -> Self {
         let reason = format!("the new leader {leader} waits for earlier locks to expire");
 
-        // Only voters know how long the wait lasts, because a longer lease of one of them can extend it.
-        match node.startup_wait(now).filter(|wait| wait.reason != WaitReason::Abstention) {
-            Some(wait) if wait.voter.is_some() => {
-                let voter = wait.voter.map(|id| node_label(node, id)).unwrap_or_default();
-                Self::new(
-                    Kind::Unknown,
-                    format!("{reason}, because {voter} has or had a longer lease (see `bruit health`)"),
-                )
+        let wait = node.startup_wait(now).filter(|wait| wait.reason != WaitReason::Abstention);
+        if let Some((voter, wait)) = wait.and_then(|wait| Some((node_label(node, wait.voter?), wait))) {
+            let reason = format!("{reason}, because {voter} has or had a longer lease (see `bruit health`)");
+            return Self::new(Kind::Unknown, reason).with_time(", for at most", wait.remaining);
+        }
+
+        // Only the leader knows how long it waits, because it may have seen a longer lease than this member has.
+        let usual = node.locks().failover_wait(now);
+        let remedy = wait.map_or("", |wait| wait_remedy(node, wait));
+        match wait.filter(|_| node.election().token(now).is_some()) {
+            Some(wait) => Self::new(Kind::Unknown, reason)
                 .with_time(", for at most", wait.remaining)
-            }
-            Some(wait) => {
-                let remaining = wait.remaining.min(node.locks().failover_wait(now));
-                Self::new(Kind::Unknown, reason)
-                    .with_time(", for at most", remaining)
-                    .with_remedy(wait_remedy(node, wait))
-            }
-            None if node.locks().failover_wait(now).is_zero() => Self::new(
+                .with_remedy(remedy),
+            None if usual.is_zero() => Self::new(
                 Kind::Unknown,
                 format!(
                     "the leader {leader} has not granted it yet; `bruit status` on {leader} shows if it waits"
                 ),
             ),
             None => Self::new(Kind::Unknown, reason)
-                .with_time(", which normally takes at most", node.locks().failover_wait(now)),
+                .with_time(", which normally takes at most", usual)
+                .with_remedy(remedy),
         }
     }
 
