@@ -327,7 +327,8 @@ pub struct MembershipConfig {
     /// **Shared.** The maximum number of live members. 1 to 1,048,576.
     ///
     /// Departed members do not count. A further member is refused, and reports
-    /// [`Notice::ClusterFull`](crate::Notice::ClusterFull). The drivers warn at 80% of the limit.
+    /// [`Notice::ClusterFull`](crate::Notice::ClusterFull). The drivers warn at 80% of the limit. A node of the
+    /// roster is admitted beyond it.
     ///
     /// Default 20,000 (not benchmarked; simulated up to 10,000). The limit bounds the memory that a flood of
     /// forged members can use. Beyond it, members disagree about who is in the cluster.

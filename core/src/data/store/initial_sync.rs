@@ -242,8 +242,11 @@ impl Store {
                 && peers.store_epoch_of(*owner) == Some(epoch)
         };
 
+        // Members that join together count each other, so the size of the cluster does not prove that all are known.
+        let is_awaited = |owner: &NodeId| is_live(owner) || !peers.knows(*owner);
+
         if checklist.asked_at_size.is_some()
-            && !checklist.listed.iter().any(is_live)
+            && !checklist.listed.iter().any(is_awaited)
             && !checklist.offered.iter().any(is_missing)
         {
             self.end_sync();

@@ -489,6 +489,16 @@ impl<'a> Peers<'a> {
         self.membership.silent_seeds().next().is_some()
     }
 
+    /// Returns whether a seed has just refused this node, because its cluster is full.
+    pub(crate) fn is_refused(self, now: Time) -> bool {
+        now < self.membership.join_targets.refused_until
+    }
+
+    /// Returns whether this node knows a member, whatever its state.
+    pub(crate) fn knows(self, id: NodeId) -> bool {
+        self.membership.members.table.get(id).is_some()
+    }
+
     /// Returns whether this node knows as many members as its seeds do, or has stopped learning of them.
     pub(crate) fn knows_cluster(self) -> bool {
         let Membership { members, join_targets, .. } = self.membership;

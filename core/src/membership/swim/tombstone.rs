@@ -150,22 +150,26 @@ impl Members {
         self.forget(id, cx);
     }
 
-    /// Returns whether `members_max` members are live.
-    pub(super) fn is_full(&self, config: &Config) -> bool {
-        self.table.members() >= config.membership.members_max as usize
+    /// Returns whether a member is live already, or there is room for it (rule B11).
+    pub(super) fn has_room_for(&self, id: NodeId, config: &Config) -> bool {
+        // Otherwise a waiting joiner would take the place of a failed voter, and keep it out for good.
+        let reserve = if self.roster.listed.contains(&id) { self.roster.listed.len() } else { 0 };
+
+        self.table.members() < config.membership.members_max as usize + reserve
+            || self.table.get(id).is_some_and(Entry::is_live)
     }
 
-    /// Returns whether a member is live already, or there is room for it. Counts a refusal.
+    /// Like [`has_room_for`](Self::has_room_for), but counts a refusal.
     pub(super) fn may_be_live(&self, id: NodeId, cx: &mut Ctx<'_>) -> bool {
-        let is_allowed = !self.is_full(cx.config) || self.table.get(id).is_some_and(Entry::is_live);
+        let is_allowed = self.has_room_for(id, cx.config);
         cx.stats.ignored_table_full += u64::from(!is_allowed);
         is_allowed
     }
 
     /// Returns how many tombstones the table may hold. They may use the room that live members do not need.
     pub(super) fn tombstone_limit(&self, config: &Config) -> usize {
-        let entries_max = config.membership.members_max + config.membership.tombstones_max;
-        self.with_room_for_roster((entries_max as usize).saturating_sub(self.table.members()))
+        let unused = (config.membership.members_max as usize).saturating_sub(self.table.members());
+        self.with_room_for_roster(config.membership.tombstones_max as usize + unused)
     }
 
     /// Returns how many tombstones may be in the root hash, and are therefore sent to every joiner.

@@ -230,8 +230,11 @@ impl Membership {
         self.members.assert_known(&mut self.members.sync.differing());
 
         self.detector.health.check(now);
-        let settings = &config.membership;
-        assert!(self.members.table.members() <= settings.members_max as usize, "members are bounded");
+        let reserve = self.members.roster.listed_max;
+        assert!(
+            self.members.table.members() <= config.membership.members_max as usize + reserve,
+            "members are bounded"
+        );
         assert!(
             self.members.table.tombstones() <= self.members.tombstone_limit(config),
             "tombstones are bounded"

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::Builder;
 use crate::base::{Index, Purpose, Random};
+use crate::faults::Field;
 use crate::kernel::Op;
 use crate::network::{InFlight, Partition};
 
@@ -59,6 +60,11 @@ impl Builder {
         let (old, count) = (self.plan.processes(), self.number(2, 4));
         let at = written_at + PAUSE;
         self.act(at, Op::Spawn { count, through: None, seeds: old + count });
+
+        // This setting is drawn as the room that the cluster leaves free.
+        for setting in self.plan.settings.iter_mut().filter(|setting| setting.field == Field::MembersMax) {
+            setting.value += u64::from(count);
+        }
 
         if self.random.chance(600_000) {
             let groups = [0..old, old..old + count].map(|group| group.map(Index).collect()).into();

@@ -43,3 +43,25 @@ fn newcomers_wait_for_their_silent_seeds() {
         }
     }
 }
+
+#[test]
+fn newcomers_that_a_full_cluster_refuses_wait_for_its_keys() {
+    let mut config = config();
+    config.membership.members_max = 4;
+    let mut lan = Lan::with(4, &config);
+    lan.run(13_000);
+    lan.kv(1, [Write::put("limit", "chosen")]);
+
+    for id in [5, 6] {
+        lan.start_with_seeds(id, boot(id, SECOND), &config, &[1, 5, 6]);
+    }
+    lan.run(60_000);
+    assert!(lan.nodes[&5].is_joined() && !lan.nodes[&5].kv().is_complete());
+
+    for id in [3, 4] {
+        lan.command(id, Command::Leave { within: Duration::from_secs(1) });
+    }
+    lan.run(15_000);
+    assert!(lan.nodes[&5].kv().is_complete());
+    assert_eq!(lan.nodes[&5].kv().get("limit"), Some(&b"chosen"[..]));
+}

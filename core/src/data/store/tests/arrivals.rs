@@ -37,6 +37,53 @@ fn joiner_is_ready_only_with_all_maps_even_if_they_never_stop_changing() {
 }
 
 #[test]
+fn simultaneous_joiners_do_not_count_each_other_as_the_older_members() {
+    let mut config = config();
+    config.membership.reconcile_credit = 1_024;
+    let mut lan = Lan::with(30, &config);
+    lan.run(13_000);
+    for owner in 1..=30 {
+        lan.put(owner, "address", "x");
+    }
+    lan.run(5_000);
+
+    let joiners: Vec<u64> = (31..=60).collect();
+    for &id in &joiners {
+        let seeds: Vec<u64> = [1].into_iter().chain(joiners.iter().copied()).collect();
+        lan.start_with_seeds(id, boot(id, 1), &config, &seeds);
+    }
+
+    for _ in 0..1_000 {
+        lan.run(5);
+        for id in joiners.iter().filter(|id| readiness(&lan, **id).is_ready()) {
+            assert_eq!(lan.nodes[id].store().values("address").count(), 30, "the maps of {id}");
+        }
+    }
+    assert!(joiners.iter().any(|id| readiness(&lan, *id).is_ready()));
+}
+
+#[test]
+fn maps_of_departed_members_do_not_delay_a_joiner() {
+    let mut config = config();
+    config.store.keep_left = true;
+    config.membership.members_max = 6;
+    config.membership.tombstones_max = 1;
+    let mut lan = synced_lan(&config);
+
+    // The later leaves displace the tombstones of the first ones.
+    for id in 10..30 {
+        lan.start(boot(id, id << 32), &config);
+        lan.run(500);
+        assert_eq!(readiness(&lan, id), Readiness::Ready, "member {id}");
+
+        lan.put(id, "address", "x");
+        lan.command(id, Command::Leave { within: Duration::from_secs(1) });
+        lan.run(3_000);
+        lan.nodes.remove(&id);
+    }
+}
+
+#[test]
 fn joiner_waits_for_maps_for_ten_probe_intervals_at_most() {
     let mut lan = synced_lan(&config());
     lan.put(1, "address", "x");

@@ -42,6 +42,9 @@ const TRIES_WITH_ADDRESS: u32 = 3;
 /// An unanswered Join is first repeated after this fraction of `join_interval`.
 const FIRST_REPEAT_DIVISOR: u32 = 16;
 
+/// A refusal counts for this many join intervals, which outlasts the loss of several Joins.
+const REFUSAL_INTERVALS: u32 = 20;
+
 /// Marks the cookie for the source of an introduction. Unlike that of a Join, its port is never temporary.
 const MAIN_PORT_MASK: u64 = 0x6d61_696e_706f_7274;
 
@@ -303,7 +306,7 @@ impl Membership {
         self.on_record(join.record, &source, &mut reply, cx);
 
         let stored = self.members.table.get(source.sender);
-        if self.members.is_full(cx.config) && !stored.is_some_and(Entry::is_live) {
+        if !self.members.has_room_for(source.sender, cx.config) {
             return send_refusal(&source, cx);
         }
 
@@ -700,6 +703,7 @@ impl Membership {
 
         let JoinRefusal { members_max } = refusal;
         self.join_targets.update(addr, |join_target| join_target.tries = 0);
+        self.join_targets.refused_until = cx.now + cx.config.membership.join_interval * REFUSAL_INTERVALS;
         if self.join_targets.take_refusal_notice(cx.now) {
             cx.out.notify(Notice::ClusterFull { addr, members_max });
         }

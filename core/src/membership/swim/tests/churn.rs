@@ -111,6 +111,25 @@ fn no_limit_displaces_a_member_of_the_roster() {
 
 // Rule B11.
 #[test]
+fn voter_returns_although_a_joiner_has_taken_its_place_in_a_full_cluster() {
+    let mut lan = cluster(3, 3, 3);
+    let nodes = (1..=3).map(|id| (NodeId(id), Seat::voter(format!("node-{id}")))).collect();
+    lan.command(1, Command::ChangeRoster(RosterChange::Replace(Roster { nodes, ..Roster::default() })));
+    lan.run(1_000);
+
+    lan.side.insert(3, 1);
+    lan.run(20_000);
+    start(&mut lan, 4);
+    assert_eq!(live_and_gone(&lan, 1).0, [1, 2, 4]);
+
+    lan.side.clear();
+    lan.run(30_000);
+    assert_eq!(live_and_gone(&lan, 1).0, [1, 2, 3, 4]);
+    assert!(live_and_gone(&lan, 3).0.starts_with(&[1, 2, 3]));
+}
+
+// Rule B11.
+#[test]
 fn hashes_converge_after_simultaneous_departures_beyond_different_limits() {
     let mut lan = cluster(3, 5, 20);
     report_departed(&mut lan, 10..40, Left, 0);
