@@ -412,11 +412,12 @@ impl Election {
 
             // With leases, the newer lease wins. In bully mode, the higher rank wins.
             let order = if mode == ElectionMode::Bully { (0, rank) } else { (candidacy.leads, rank) };
+
             // A lease of another cluster's voters says nothing about the locks of this one (rule E17).
-            let leads = is_listening
-                && (1..=self.max_credible_round()).contains(&candidacy.leads)
-                && !(uses_leases
-                    && self.electorate.roster.is_some_and(|local| peers.roster_ref(id).is_foreign_to(local)));
+            let claims_to_lead = is_listening && (1..=self.max_credible_round()).contains(&candidacy.leads);
+            let has_foreign_voters =
+                || self.electorate.roster.is_some_and(|local| peers.roster_ref(id).is_foreign_to(local));
+            let leads = claims_to_lead && !(uses_leases && has_foreign_voters());
             if leads && leader_order.is_none_or(|leader_order| order > leader_order) {
                 leader_order = Some(order);
                 other_candidates.leader = Some(Leader { id, addr, candidacy });
@@ -472,11 +473,9 @@ impl Election {
             cx.signals.push(Signal::Candidacy(self.advertised_candidacy()));
         }
 
-        let may_lead = self.candidacy.stands
-            && inputs.phase == Phase::Running
-            && inputs.has_joined
-            && !peers.is_hidden_by_roster()
-            && !lacks_quorum;
+        let is_visible_member =
+            inputs.phase == Phase::Running && inputs.has_joined && !peers.is_hidden_by_roster();
+        let may_lead = self.candidacy.stands && is_visible_member && !lacks_quorum;
         match settings.mode {
             ElectionMode::Off => {}
             ElectionMode::Bully => self.run_bully_election(may_lead, &other_candidates, cx),

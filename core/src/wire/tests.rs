@@ -319,7 +319,7 @@ fn documented_message_kinds_match_the_code() {
         Some((tag, cells[2].to_owned(), cells[3].to_owned()))
     });
     let table = Kind::ALL.into_iter().filter_map(|kind| {
-        Some((kind.tag()?, format!("{kind:?}"), format!("{:?}", kind.standing()).to_lowercase()))
+        Some((kind.tag()?, format!("{kind:?}"), format!("{:?}", kind.required_trust()).to_lowercase()))
     });
 
     assert_eq!(rows.collect::<Vec<_>>(), table.clone().collect::<Vec<_>>(), "left: page, right: code");

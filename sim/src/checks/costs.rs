@@ -11,7 +11,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use bruit_core::wire::{self, Content, Gossip, Kind, Message};
+use bruit_core::wire::{self, BroadcastMessage, Content, Kind, Message};
 use bruit_core::{Answer, MessageId, Notice, Time};
 
 use super::broadcast::is_broadcast_traffic;
@@ -131,7 +131,7 @@ impl Ledger {
 
     fn arrived(&mut self, bytes: &[u8], crosses_zones: bool) {
         for message in messages(bytes).into_iter().flatten() {
-            let Message::Gossip(Gossip::Publish(publish)) = message else { continue };
+            let Message::Gossip(BroadcastMessage::Publish(publish)) = message else { continue };
             let len = match publish.content {
                 Content::Offer => 0,
                 Content::Whole(item) => item.payload().len(),

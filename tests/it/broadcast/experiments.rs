@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use bruit_core::wire::{Gossip, Kind, Message};
+use bruit_core::wire::{BroadcastMessage, Kind, Message};
 use bruit_core::{
     Broadcast, BroadcastConfig, Command, Config, MessageId, Notice,
     broadcast::{FirstPhase, History, Order, PersistSeen, Reached},
@@ -317,7 +317,7 @@ fn a_message_is_not_reported_lost_while_a_peer_caches_it() -> Checked {
 
             // Only n2 receives the second message of n3. No member receives the second message of n4.
             group.lan.sim.set_filter(Some(Filter::new(|passing| match passing.message {
-                Message::Gossip(Gossip::Publish(publish)) if publish.id.seq == 2 => {
+                Message::Gossip(BroadcastMessage::Publish(publish)) if publish.id.seq == 2 => {
                     publish.id.origin.0 == 3 && passing.to == Some(Index(1))
                 }
                 _ => true,
@@ -350,7 +350,9 @@ fn messages_buffered_for_ordering_are_delivered_after_restart() -> Checked {
             config_with(BroadcastConfig { order, history, persist_seen, ..BroadcastConfig::relay() });
         let mut group = cluster_with_limit_check(400, 5, &config)?;
         group.lan.sim.set_filter(Some(Filter::new(|passing| match passing.message {
-            Message::Gossip(Gossip::Publish(publish)) => publish.id.seq != 3 || passing.to != Some(Index(4)),
+            Message::Gossip(BroadcastMessage::Publish(publish)) => {
+                publish.id.seq != 3 || passing.to != Some(Index(4))
+            }
             _ => true,
         })));
 

@@ -3,7 +3,7 @@
 use core::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
 
-use bruit_core::wire::{Content, Fragment, Gossip, Kind, Message, Progress, Publish};
+use bruit_core::wire::{BroadcastMessage, Content, Fragment, Kind, Message, Progress, Publish};
 use bruit_core::{Broadcast, BroadcastConfig, Field, Rejected};
 use bruit_sim::{Filter, Index, NetworkConfig};
 
@@ -13,7 +13,7 @@ use crate::support::{Capture, Checked, link, millis, secs};
 /// Returns the fragment in `message`, if any.
 const fn fragment<'a>(message: &Message<'a>) -> Option<Fragment<'a>> {
     match message {
-        Message::Gossip(Gossip::Publish(Publish { content: Content::Piece(fragment), .. })) => {
+        Message::Gossip(BroadcastMessage::Publish(Publish { content: Content::Piece(fragment), .. })) => {
             Some(*fragment)
         }
         _ => None,
@@ -46,16 +46,16 @@ fn only_missing_fragments_are_retransmitted() -> Checked {
     for captured in capture.datagrams() {
         for message in gossip(&captured.bytes) {
             match message {
-                Gossip::Publish(Publish { content: Content::Piece(fragment), .. }) => {
+                BroadcastMessage::Publish(Publish { content: Content::Piece(fragment), .. }) => {
                     sent[usize::from(fragment.index)] += 1
                 }
-                Gossip::PublishAck(ack) => {
+                BroadcastMessage::PublishAck(ack) => {
                     requested.extend(ack.iter(0).filter_map(|(_, progress)| match progress {
                         Progress::Want { pieces } => Some(pieces),
                         _ => None,
                     }))
                 }
-                Gossip::Request(request) => panic!("nothing is left for the repair: {request:?}"),
+                BroadcastMessage::Request(request) => panic!("nothing is left for the repair: {request:?}"),
                 _ => {}
             }
         }

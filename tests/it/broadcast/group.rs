@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use bruit_core::wire::{self, Gossip, Message};
+use bruit_core::wire::{self, BroadcastMessage, Message};
 use bruit_core::{
     Answer, Broadcast, BroadcastConfig, Command, Config, MessageId, Node, NodeId, Notice, Rejected, Time,
 };
@@ -227,7 +227,7 @@ impl BroadcastCluster {
 }
 
 /// Decodes the broadcast messages in a datagram, in order.
-pub(super) fn gossip(bytes: &[u8]) -> Vec<Gossip<'_>> {
+pub(super) fn gossip(bytes: &[u8]) -> Vec<BroadcastMessage<'_>> {
     let Ok(described) = wire::describe(bytes) else { return Vec::new() };
     let Ok(datagram) = wire::open(bytes, described.header.cluster) else { return Vec::new() };
     datagram.messages.map_while(Result::ok).filter_map(as_gossip).collect()
@@ -236,6 +236,6 @@ pub(super) fn gossip(bytes: &[u8]) -> Vec<Gossip<'_>> {
 /// An upper bound for the delivery of a datagram on a lossless link.
 pub(super) const DELIVERY_TIME: Duration = millis(100);
 
-const fn as_gossip(message: Message<'_>) -> Option<Gossip<'_>> {
+const fn as_gossip(message: Message<'_>) -> Option<BroadcastMessage<'_>> {
     if let Message::Gossip(gossip) = message { Some(gossip) } else { None }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use bruit_core::wire::{Content, ForwardTask, Gossip, Kind, Message, Progress, Publish};
+use bruit_core::wire::{BroadcastMessage, Content, ForwardTask, Kind, Message, Progress, Publish};
 use bruit_core::{BroadcastConfig, Notice, broadcast::Repair};
 use bruit_sim::{Delay, Filter, Index, Link, NetworkConfig, Violation};
 
@@ -65,8 +65,8 @@ fn unacknowledged_push_is_announced_to_more_members() -> Checked {
 
     let announcements = |capture: &Capture| {
         let by_origin = |captured: &crate::support::Captured| captured.from == Index(0);
-        let is_offer = |message: &Gossip<'_>| {
-            matches!(message, Gossip::Publish(Publish { content: Content::Offer, .. }))
+        let is_offer = |message: &BroadcastMessage<'_>| {
+            matches!(message, BroadcastMessage::Publish(Publish { content: Content::Offer, .. }))
         };
         let announces = |bytes: &[u8]| gossip(bytes).iter().any(is_offer);
         capture.datagrams().iter().filter(|sent| by_origin(sent) && announces(&sent.bytes)).count()
@@ -92,7 +92,7 @@ fn pull_delivers_message_if_all_pushes_are_lost() -> Checked {
         let is_pushed = |message: &Message<'_>| {
             matches!(
                 message,
-                Message::Gossip(Gossip::Publish(Publish { errand: ForwardTask::Push { .. }, .. }))
+                Message::Gossip(BroadcastMessage::Publish(Publish { errand: ForwardTask::Push { .. }, .. }))
             )
         };
         group.lan.sim.set_filter(Some(Filter::new(move |passing| !is_pushed(&passing.message))));
@@ -131,10 +131,10 @@ fn duplicated_push_is_processed_only_once() -> Checked {
     let mut acknowledged = BTreeSet::new();
     for captured in capture.datagrams() {
         for message in gossip(&captured.bytes) {
-            if let Gossip::Publish(Publish { errand: ForwardTask::Push { tag }, .. }) = message {
+            if let BroadcastMessage::Publish(Publish { errand: ForwardTask::Push { tag }, .. }) = message {
                 pushes.insert(tag);
             }
-            let Gossip::PublishAck(ack) = message else { continue };
+            let BroadcastMessage::PublishAck(ack) = message else { continue };
             for (tag, progress) in ack.iter(0) {
                 if pushes.contains(&tag) && matches!(progress, Progress::Done(_)) {
                     let new = acknowledged.insert((captured.from, tag));

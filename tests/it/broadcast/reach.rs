@@ -1,7 +1,7 @@
 //! Delivery and loss reports while members are unreachable, slow, or blocked on their disks.
 
 use bruit_core::broadcast::{Order, PersistSeen, Reached};
-use bruit_core::wire::{Gossip, Message};
+use bruit_core::wire::{BroadcastMessage, Message};
 use bruit_core::{Broadcast, BroadcastConfig, Config, MessageId, NodeId, Notice};
 use bruit_sim::checks::Checks;
 use bruit_sim::{Delay, Filter, Index, Link, NetworkConfig, Partition, Violation};
@@ -73,7 +73,7 @@ fn loss_is_reported_when_round_trip_exceeds_request_timeout() -> Checked {
 fn a_full_reorder_buffer_still_accepts_the_next_expected_message() -> Checked {
     let mut group = group(61, 4, &config_with(with_small_caches(Order::Origin)))?;
     let is_first = |message: &Message<'_>| {
-        let Message::Gossip(Gossip::Publish(publish)) = message else { return false };
+        let Message::Gossip(BroadcastMessage::Publish(publish)) = message else { return false };
         (publish.id.origin.0, publish.id.seq) == (1, 1)
     };
     group.lan.sim.set_filter(Some(Filter::new(move |passing| !is_first(&passing.message))));
@@ -145,7 +145,7 @@ fn sender_respects_rate_limit() -> Checked {
 #[test]
 fn a_broadcast_does_not_stay_pending_if_every_copy_is_lost() -> Checked {
     let mut group = group(61, 4, &config_with(with_small_caches(Order::Origin)))?;
-    let is_publish = |message: &Message<'_>| matches!(message, Message::Gossip(Gossip::Publish(_)));
+    let is_publish = |message: &Message<'_>| matches!(message, Message::Gossip(BroadcastMessage::Publish(_)));
     group.lan.sim.set_filter(Some(Filter::new(move |passing| !is_publish(&passing.message))));
     group.broadcast_bytes(0, 65_536)?;
 

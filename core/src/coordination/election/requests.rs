@@ -413,11 +413,11 @@ impl Election {
             self.proposer.observe_round(vote.promised);
             self.publisher.on_cookie(from, trailer.cookie);
         }
-        if let Some((first_ticket, end)) = self.roll_call
-            && vote.granted
-            && cx.now < end
-            && (first_ticket..=self.proposer.ticket).contains(&vote.ticket)
-        {
+
+        let answers_roll_call = self.roll_call.is_some_and(|(first_ticket, end)| {
+            cx.now < end && (first_ticket..=self.proposer.ticket).contains(&vote.ticket)
+        });
+        if answers_roll_call && vote.granted {
             cx.signals.push(Signal::VoterPresent(from));
         }
 
@@ -437,7 +437,8 @@ impl Election {
 
         // If all voters have lost their disks, only a round taken from the wall clock exceeds the earlier
         // fencing tokens (rule E5).
-        if stage == Stage::PreVote && vote.granted && cx.config.election.durable && !self.has_ballot() {
+        let may_have_lost_disk = cx.config.election.durable && !self.has_ballot();
+        if stage == Stage::PreVote && vote.granted && may_have_lost_disk {
             self.proposer.observe_round(self.clock_round(cx.now));
         }
 

@@ -162,7 +162,8 @@ impl Election {
 
         // Candidates with the same round refuse each other, and would tie again unless one gives way.
         let is_preparing = matches!(self.proposer.stage, Stage::Prepare(_));
-        let is_contender = is_granted || is_preparing && self.proposer.round == vote_request.round;
+        let is_tied = is_preparing && self.proposer.round == vote_request.round;
+        let is_contender = is_granted || is_tied;
         let is_ahead = self.is_ahead_of(owner, vote_request);
 
         match vote_request.step {

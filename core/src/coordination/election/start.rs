@@ -325,11 +325,8 @@ impl Election {
     /// Notifies the application of each period in which this voter abstains, and again if its end moves.
     pub(crate) fn report_abstention(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let until = self.waits.abstention().until;
-        if cx.now < until
-            && self.reported_abstention != until
-            && peers.is_running()
-            && self.is_voter(cx.config)
-        {
+        let is_unreported = cx.now < until && self.reported_abstention != until;
+        if is_unreported && peers.is_running() && self.is_voter(cx.config) {
             self.reported_abstention = until;
             cx.out.notify(Notice::StartupWait(self.abstention(cx.now)));
         }
@@ -359,9 +356,8 @@ impl Election {
     /// Whether a leave now would make locks wait after the next start. That is also so during an election,
     /// because a candidate that proposes its lease has dropped its summary, and needs a majority to get another.
     pub(crate) fn awaits_unlocks(&self, cx: &Ctx<'_>) -> bool {
-        self.saves_votes(cx)
-            && (self.summary_store.summary() != LockSummary::default().encode()
-                || self.acceptor.awaits_proposal(cx.now))
+        let may_know_locks = || self.summary_store.summary() != LockSummary::default().encode();
+        self.saves_votes(cx) && (may_know_locks() || self.acceptor.awaits_proposal(cx.now))
     }
 
     /// Keeps this node from starting an election, which its leave would interrupt.

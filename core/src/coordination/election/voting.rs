@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::acceptor::{GrantTimes, Owner, Vote, VoteRequest};
 use super::proposer::Stage;
 use super::{Election, ballot};
-use crate::api::config::ElectionMode;
 use crate::base::id::{NodeId, Slot};
 use crate::membership::swim::{Attempt, Peers};
 use crate::transport::context::Ctx;
@@ -49,11 +48,8 @@ impl Election {
         cx: &mut Ctx<'_>,
     ) {
         let settings = &cx.config.election;
-        if settings.mode != ElectionMode::Lease
-            || !peers.is_running()
-            || !self.electorate.has(self.me)
-            || !self.is_confirmed
-        {
+        let is_confirmed_voter = self.is_voter(cx.config) && self.is_confirmed;
+        if !is_confirmed_voter || !peers.is_running() {
             return;
         }
         self.release_expired(peers, cx);
@@ -92,7 +88,8 @@ impl Election {
         if step == Step::Propose {
             let cookie = self.summary_store.trailer(step, true, cx.now).map(|trailer| trailer.cookie);
             let is_echoed = trailer.summary.is_empty() || Some(trailer.cookie) == cookie;
-            if is_valid && is_echoed || peers.has_other_lease(from.id) {
+            let is_counted = is_valid && is_echoed;
+            if is_counted || peers.has_other_lease(from.id) {
                 self.health.on_counted_renewal();
             } else {
                 self.health.on_uncounted_renewal(cx.config.election.lease, cx.now);

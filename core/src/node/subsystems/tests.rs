@@ -182,7 +182,7 @@ fn message_from_an_insufficiently_trusted_sender_is_ignored() {
             for body in sample_messages() {
                 let kind = kind_of(&body);
                 let (node, actions, stats) = deliver(&lan, &header, from, &body);
-                if trust >= kind.standing() {
+                if trust >= kind.required_trust() {
                     continue;
                 }
 

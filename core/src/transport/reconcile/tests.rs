@@ -15,7 +15,7 @@ use crate::base::id::{Incarnation, hash64};
 use crate::base::time::Time;
 use crate::transport::context::Ctx;
 use crate::transport::link::Link;
-use crate::wire::{self, Gossip, KeyRange, Message, Purpose, SUB_RANGES, State, States};
+use crate::wire::{self, BroadcastMessage, KeyRange, Message, Purpose, SUB_RANGES, State, States};
 
 proptest! {
     #[test]
@@ -231,7 +231,7 @@ impl Side {
                     Message::Reconcile(message) => {
                         side.sync.on_message(&side.numbers.tree, &side.numbers, from, &message, cx);
                     }
-                    Message::Gossip(Gossip::States(states)) => {
+                    Message::Gossip(BroadcastMessage::States(states)) => {
                         for state in states.iter() {
                             side.numbers.merge(state.origin, state.top);
                         }

@@ -495,7 +495,7 @@ impl RequestHandler {
         let health_warnings = if id == self.bruit.id() { self.health_warnings() } else { Vec::new() };
 
         self.bruit.read(|node| match node.why_down(id).filter(|_| !node.has_bad_link(id)) {
-            Some(obituary) => Ok(Reply::Why(DownReasonView::of(node, id, obituary, now))),
+            Some(report) => Ok(Reply::Why(DownReasonView::of(node, id, report, now))),
             None => {
                 let label = node_label(node, id);
                 if let Some(note) = probation::note(node, id, now) {

@@ -17,8 +17,8 @@ use crate::data::broadcast::log::cache::NewMessage;
 use crate::data::broadcast::queue::Transmission;
 use crate::tests::lan::{Lan, addr, with_ctx};
 use crate::wire::{
-    self, AckCount, Content, ForwardTask, Gossip, Header, Item, Message, Progress, Publish, RingArc,
-    encode_broadcast_item, encode_item,
+    self, AckCount, BroadcastMessage, Content, ForwardTask, Header, Item, Message, Progress, Publish,
+    RingArc, encode_broadcast_item, encode_item,
 };
 
 #[test]
@@ -103,7 +103,7 @@ fn relay_requests(lan: &Lan, seqs: &[u32]) -> Vec<u8> {
 fn declined(datagram: &[u8]) -> Vec<u32> {
     let mut tags = Vec::new();
     for message in wire::open(datagram, wire::cluster_tag("test")).expect("the datagram is valid").messages {
-        if let Ok(Message::Gossip(Gossip::PublishAck(acks))) = message {
+        if let Ok(Message::Gossip(BroadcastMessage::PublishAck(acks))) = message {
             tags.extend(
                 acks.iter(0).filter(|(_, progress)| *progress == Progress::Declined).map(|(tag, _)| tag),
             );

@@ -120,9 +120,9 @@ impl Members {
 
         // Every new suspicion restarts the timer. A member that its flag hides has none (rule B29).
         let needs_timer = was_on_probation && !self.has_bad_link(id);
-        if starts_probation
-            || needs_timer && (state == MemberState::Suspect || self.local_probation(id).is_none())
-        {
+        let restarts_timer =
+            needs_timer && (state == MemberState::Suspect || self.local_probation(id).is_none());
+        if starts_probation || restarts_timer {
             let until = cx.now + probation_period(cx.config);
             self.deadlines.arm(Timer::Probation(id), until, cx.now);
         }

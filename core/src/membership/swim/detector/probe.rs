@@ -251,8 +251,8 @@ impl Prober {
     /// ack (rule A5).
     fn on_ack(&mut self, author: NodeId, seq: u32, helper: Option<NodeId>) -> bool {
         let matches_ack = |probe: &&mut Probe| {
-            probe.target == author
-                && (probe.seq == seq || probe.path.is_some() && probe.seq.wrapping_add(1) == seq)
+            let is_for_path = probe.path.is_some() && probe.seq.wrapping_add(1) == seq;
+            probe.target == author && (probe.seq == seq || is_for_path)
         };
         let Some(probe) = self.probes.iter_mut().find(matches_ack) else { return false };
 

@@ -418,7 +418,7 @@ fn failure_report_contains_time_of_last_datagram() {
     lan.run(20_000);
 
     for id in [1, 2, 4] {
-        let received = lan.nodes[&id].why_down(NodeId(3)).and_then(|obituary| obituary.last_heard);
+        let received = lan.nodes[&id].why_down(NodeId(3)).and_then(|report| report.last_heard);
         let received = received.expect("the failure report has a last-heard time");
         let silence = crashed.since(received);
         assert!(
