@@ -84,7 +84,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-newcomer-ignores-its-silent-seeds",
         checks: &["D12"],
-        patches: &[("core/src/data/kv/initial_sync.rs", " || peers.has_silent_seeds()", "")],
+        patches: &[("core/src/data/kv/initial_sync.rs", "if peers.has_silent_seeds() {", "if false {")],
         by: By::Unit("data::kv::tests::newcomers::newcomers_wait_for_their_silent_seeds"),
     },
     Mutant {

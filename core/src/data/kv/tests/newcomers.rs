@@ -3,8 +3,9 @@
 use super::*;
 
 /// Starts new members with all addresses as seeds, and returns whether one was ever ready without the key.
-fn is_ready_without_key(newcomers: u64, outage_millis: u64, loss_percent: usize) -> bool {
-    let mut lan = lan(3);
+fn is_ready_without_key(config: &Config, newcomers: u64, outage_millis: u64, loss_percent: usize) -> bool {
+    let mut lan = Lan::with(3, config);
+    lan.run(10_000);
     lan.kv(1, [Write::put("limit", "chosen")]);
     lan.run(3_000);
 
@@ -13,7 +14,7 @@ fn is_ready_without_key(newcomers: u64, outage_millis: u64, loss_percent: usize)
     lan.loss = loss_percent;
     for id in ids.clone() {
         lan.side.insert(id, 1);
-        lan.start_with_seeds(id, boot(id, SECOND), &config(), &seeds);
+        lan.start_with_seeds(id, boot(id, SECOND), config, &seeds);
     }
 
     for elapsed in (0..20_000).step_by(100) {
@@ -37,11 +38,16 @@ fn newcomers_wait_for_their_silent_seeds() {
     for newcomers in [2, 5, 20] {
         for (outage_millis, loss_percent) in [(4_000, 0), (8_000, 0), (0, 20), (8_000, 20)] {
             assert!(
-                !is_ready_without_key(newcomers, outage_millis, loss_percent),
+                !is_ready_without_key(&config(), newcomers, outage_millis, loss_percent),
                 "{newcomers} newcomers, an outage of {outage_millis} ms, {loss_percent} % loss"
             );
         }
     }
+}
+
+#[test]
+fn wait_for_silent_seeds_does_not_shrink_with_the_preset() {
+    assert!(!is_ready_without_key(&Config::local("test"), 2, 8_000, 0));
 }
 
 #[test]
