@@ -21,6 +21,9 @@ const UNLINKED_ATTEMPT_WEIGHT: u8 = 3;
 /// The shortest wait for a member that keeps sending. Its response may be queued behind a rate limit.
 const PATIENCE_MIN: Duration = Duration::from_secs(30);
 
+/// The time that a poll may take doubles at most this often.
+const OVERRUNS_MAX: u8 = 5;
+
 /// The wait is this many times as long for a member whose response is queued behind other data.
 const QUEUED_PATIENCE_FACTOR: u32 = 4;
 /// The longest pause between the fragments of a member whose send queue counts as draining.
@@ -42,6 +45,8 @@ pub(super) struct Poll {
     is_repeated: bool,
     /// Whether this poll repeats one in which members responded.
     pub(super) renews_responses: bool,
+    /// How many polls before this one have taken too long.
+    overruns: u8,
 }
 
 impl Poll {
@@ -54,7 +59,18 @@ impl Poll {
         let attempts: BTreeMap<_, _> = collect_by_insertion(self.silent().map(|id| (id, POLL_ATTEMPTS - 1)));
         let is_repeated = !attempts.is_empty();
         let renews_responses = !self.responded.is_empty();
-        *self = Self { attempts, is_repeated, renews_responses, ..Self::new(unavailable, now) };
+        let overruns = self.overruns;
+        *self = Self { attempts, is_repeated, renews_responses, overruns, ..Self::new(unavailable, now) };
+    }
+
+    /// Returns whether this poll has lasted longer than its responses should take, and if so gives the next one
+    /// twice as long. Otherwise a few members with slow links would make every poll overrun.
+    pub(super) fn note_overrun(&mut self, response_timeout: Duration, now: Time) -> bool {
+        let responses = u32::try_from(self.attempts.len() + 1).unwrap_or(u32::MAX);
+        let has_overrun = now.since(self.started_at) > response_timeout * responses * (1 << self.overruns);
+
+        self.overruns = OVERRUNS_MAX.min(self.overruns + u8::from(has_overrun));
+        has_overrun
     }
 
     /// Counts a request to a member. Requests are never forwarded, so a member that is alive only through
