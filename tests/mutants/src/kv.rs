@@ -83,9 +83,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "a-newcomer-ignores-its-silent-seeds",
-        checks: &["D12"],
-        patches: &[("core/src/data/kv/initial_sync.rs", "if peers.has_silent_seeds() {", "if false {")],
-        by: By::Unit("data::kv::tests::newcomers::newcomers_wait_for_their_silent_seeds"),
+        checks: &["CK10"],
+        patches: &[
+            ("core/src/data/kv/initial_sync.rs", "if peers.has_silent_seeds() {", "if false {"),
+            ("core/src/membership/swim/lifecycle/join.rs", "if !cx.kv.is_syncing() {", "if true {"),
+        ],
+        by: By::SmallSweep,
     },
     Mutant {
         name: "a-joiner-is-ready-without-the-maps",
@@ -97,9 +100,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "a-leave-does-not-wait-for-its-map",
-        checks: &["D15"],
-        patches: &[("core/src/node/subsystems/leave.rs", " && upper.store.has_handed_over()", "")],
-        by: By::Unit("data::store::tests::arrivals::leave_hands_over_the_last_writes"),
+        checks: &["CK10"],
+        patches: &[(
+            "core/src/data/store/hand_over.rs",
+            "version == 0 || peers.may_publish().is_err();",
+            "true;",
+        )],
+        by: By::SmallSweep,
     },
     Mutant {
         name: "evicted-deletes-are-forgotten",

@@ -60,6 +60,8 @@ fn waiting_request_moves_between_an_old_and_a_new_owner() {
 fn short_request_passes_a_broken_link_through_an_old_member() {
     let mut cluster = cluster_with_old(SENDER);
     cluster.lan.set_broken_links([(STANDBY, OWNER)]);
-    cluster.run(5_000);
+
+    // The route changes only after several probes have failed, whose order is random.
+    cluster.run(8_000);
     assert_eq!(cluster.call(STANDBY, "order"), Ok(b"order".into()));
 }

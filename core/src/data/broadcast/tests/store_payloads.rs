@@ -42,8 +42,9 @@ fn store_replicates_while_broadcasts_fill_cache() {
     };
     assert!(has_both(&lan, 2) && has_both(&lan, 3));
 
+    // The others confirm its keys only after their own initial sync has timed out.
     lan.start(boot(4, 1), &config);
-    lan.run(3_000);
+    lan.run(4_000);
     assert!(has_both(&lan, 4) && lan.nodes[&4].kv().is_complete(), "a new member is served too");
 }
 

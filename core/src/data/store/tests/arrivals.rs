@@ -37,6 +37,26 @@ fn joiner_is_ready_only_with_all_maps_even_if_they_never_stop_changing() {
 }
 
 #[test]
+fn joiner_asks_again_for_a_busy_map_whose_offer_is_lost() {
+    let mut lan = synced_lan(&config());
+    lan.put(1, "address", "x");
+    lan.run(100);
+
+    lan.dropped_kinds.push(Kind::Frontiers);
+    lan.start(boot(6, 1), &config());
+    while !lan.nodes[&6].kv().is_complete() {
+        lan.run(1);
+    }
+    lan.run(20);
+    assert_eq!(readiness(&lan, 6), Readiness::LacksMaps);
+
+    lan.dropped_kinds.clear();
+    lan.run(300);
+    assert_eq!(readiness(&lan, 6), Readiness::Ready);
+    assert_eq!(lan.nodes[&6].store().values("address").count(), 1);
+}
+
+#[test]
 fn simultaneous_joiners_do_not_count_each_other_as_the_older_members() {
     let mut config = config();
     config.membership.reconcile_credit = 1_024;
