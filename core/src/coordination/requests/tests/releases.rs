@@ -61,7 +61,7 @@ fn short_request_passes_a_broken_link_through_an_old_member() {
     let mut cluster = cluster_with_old(SENDER);
     cluster.lan.set_broken_links([(STANDBY, OWNER)]);
 
-    // The route changes only after several probes have failed, whose order is random.
+    // Requests take the detour only after the probes have found it, and their order is random.
     cluster.run(8_000);
     assert_eq!(cluster.call(STANDBY, "order"), Ok(b"order".into()));
 }
