@@ -10,8 +10,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CM10", "expect"],
         patches: &[(
             TOMBSTONE,
-            "self.table.members() >= config",
-            "self.table.members() + self.table.spreading_tombstones() >= config",
+            "self.table.members() < config",
+            "self.table.members() + self.table.spreading_tombstones() < config",
         )],
         by: By::AgeSweep,
     },

@@ -119,8 +119,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB3"],
         patches: &[(
             REPAIR,
-            "        if now.since(poll.started_at) > duration_max || poll.has_awaited_silent_member() {\n",
-            "        if now.since(poll.started_at) > duration_max * 10_000 && poll.has_awaited_silent_member() {\n",
+            "poll.has_awaited_silent_member() || poll.note_overrun(response_timeout(bcx), now)",
+            "false",
         )],
         by: By::Unit("data::broadcast::tests::polls::message_is_not_declared_lost_on_outdated_responses"),
     },

@@ -121,8 +121,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE10"],
         patches: &[(
             "core/src/coordination/election/schedule.rs",
-            "is_granted || is_preparing && self.proposer.round == vote_request.round",
-            "is_granted || is_preparing && false",
+            "is_preparing && self.proposer.round == vote_request.round",
+            "is_preparing && false",
         )],
         by: By::Unit(
             "coordination::election::tests::lower_of_two_candidates_that_prepare_the_same_round_gives_way",
