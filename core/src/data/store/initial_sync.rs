@@ -101,6 +101,20 @@ impl Checklist {
         wanted
     }
 
+    /// Returns the fingerprints that make the partner describe the open parts of a range.
+    ///
+    /// In a large cluster, the lists of the other parts would use up the credit in every round. They are therefore
+    /// sent as empty, to which the partner responds only with the credit that is left.
+    fn fingerprints(&self, range: KeyRange) -> [u64; SUB_RANGES] {
+        let mut fingerprints = [0; SUB_RANGES];
+        for (fingerprint, part) in fingerprints.iter_mut().zip(sub_ranges(range)) {
+            if range == KeyRange::ROOT || self.open_ranges.contains(&part) {
+                *fingerprint = UNKNOWN;
+            }
+        }
+        fingerprints
+    }
+
     /// Sends one round. Its descriptions are requested last, so that they also mark the end of the responses.
     fn send(&mut self, to: Peer, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let wanted = self.take_wanted(peers, cx);
@@ -127,7 +141,7 @@ impl Checklist {
         for ranges in parents.chunks(room / COMPARE_RANGE_BYTES) {
             let mut bytes = Vec::new();
             for range in ranges {
-                wire::put_compare_range(&mut bytes, *range, &[UNKNOWN; SUB_RANGES]);
+                wire::put_compare_range(&mut bytes, *range, &self.fingerprints(*range));
             }
 
             let mut datagram = cx.short_datagram(to.addr, to.id);
@@ -280,5 +294,30 @@ impl Store {
         self.initial_sync = InitialSync::Done;
         self.deadlines.cancel(Timer::Sync);
         self.must_notify_synced = true;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_open_parts_of_a_sub_range_are_requested_again() {
+        let range = KeyRange::ROOT.child(3);
+        let checklist = Checklist {
+            partner: NodeId(1),
+            deadline: Time::MAX,
+            unanswered_rounds: 1,
+            open_ranges: BTreeSet::from([range.child(5)]),
+            listed: BTreeSet::new(),
+            asked: BTreeSet::new(),
+            offered: BTreeMap::new(),
+            asked_at_size: None,
+            repetition: Repetition::Sent,
+        };
+
+        let mut expected = [0; SUB_RANGES];
+        expected[5] = UNKNOWN;
+        assert_eq!(checklist.fingerprints(range), expected);
     }
 }
