@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::limits::FENCES_MAX;
-use bruit_core::registers::{RegisterError, RegisterRequest, RequestId};
+use bruit_core::registers::{RegisterError, RegisterOp, RegisterRequest, RequestId};
 use bruit_core::{Answer, Command, Node, Notice};
 
 use super::data_loss::{DataLoss, forks_table};
@@ -30,6 +30,8 @@ pub(crate) struct Linearizable {
     pending: BTreeMap<(Index, RequestId), usize>,
     /// For each process and boot, the requests with an unknown outcome that no later result has settled.
     unsettled: BTreeMap<(Index, u64), Vec<usize>>,
+    /// The indices of the requests that have a timeout of their own, in ascending order.
+    timed: Vec<usize>,
     data_loss: DataLoss,
     interruptions: Vec<Interruption>,
     has_stopped_recording: bool,
@@ -50,7 +52,17 @@ impl Linearizable {
         self.has_tiny_limits |= cx.tiny_limits(node).is_some();
         self.pending.insert((node, id), self.operations.len());
 
+        // A timed write may be repeated after its result, and holds up only the requests that concern its key.
+        let must_follow = |unknown: &usize| {
+            let key = &self.operations[*unknown].request.key;
+            let concerns_key =
+                *key == request.key || request.op == RegisterOp::List && key.starts_with(&request.key);
+            concerns_key || self.timed.binary_search(unknown).is_err()
+        };
         let boot = cx.node(node).map_or(0, Node::boot);
+        let unsettled = self.unsettled.get(&(node, boot)).into_iter().flatten();
+        let follows_unknown = unsettled.copied().filter(must_follow).collect();
+
         self.operations.push(Operation {
             node,
             boot,
@@ -58,7 +70,7 @@ impl Linearizable {
             invoked: self.event,
             completion: None,
             settled: EventNumber::MAX,
-            follows_unknown: self.unsettled.get(&(node, boot)).cloned().unwrap_or_default(),
+            follows_unknown,
         });
     }
 
@@ -167,10 +179,11 @@ impl Check<CheckContext<'_>> for Linearizable {
                 self.submitted = Some(command.clone());
             }
             Happening::Answered { node, answer } => match (self.submitted.take(), answer) {
-                (
-                    Some(Command::Register(request) | Command::RegisterWithin { request, .. }),
-                    Ok(Answer::Requested(id)),
-                ) => {
+                (Some(Command::Register(request)), Ok(Answer::Requested(id))) => {
+                    self.on_accepted(node, *id, request, cx);
+                }
+                (Some(Command::RegisterWithin { request, .. }), Ok(Answer::Requested(id))) => {
+                    self.timed.push(self.operations.len());
                     self.on_accepted(node, *id, request, cx);
                 }
                 // The trace does not contain the requests that an application submits itself.
