@@ -103,8 +103,8 @@ impl Checklist {
 
     /// Returns the fingerprints that make the partner describe the open parts of a range.
     ///
-    /// In a large cluster, the lists of the other parts would use up the credit in every round. They are therefore
-    /// sent as empty, to which the partner responds only with the credit that is left.
+    /// The other parts are sent as empty, so that the partner does not describe them again. In a large cluster, a few
+    /// ranges would otherwise stay open until the timeout.
     fn fingerprints(&self, range: KeyRange) -> [u64; SUB_RANGES] {
         let mut fingerprints = [0; SUB_RANGES];
         for (fingerprint, part) in fingerprints.iter_mut().zip(sub_ranges(range)) {

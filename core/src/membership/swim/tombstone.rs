@@ -152,7 +152,7 @@ impl Members {
 
     /// Returns whether a member is live already, or there is room for it (rule B11).
     pub(super) fn has_room_for(&self, id: NodeId, config: &Config) -> bool {
-        // Otherwise a waiting joiner would take the place of a failed voter, and keep it out for good.
+        // Otherwise a waiting joiner would take the place of a failed voter, and exclude it permanently.
         let reserve = if self.roster.listed.contains(&id) { self.roster.listed.len() } else { 0 };
 
         self.table.members() < config.membership.members_max as usize + reserve
