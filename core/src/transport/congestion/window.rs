@@ -73,7 +73,7 @@ const CONGESTED_DELAY: Duration = Duration::from_millis(60);
 /// How long an idle path remembers congestion.
 const CONGESTION_MEMORY: Duration = DRAIN_TIME.saturating_mul(2);
 
-/// A plateau ends if the round trip changes by more than one part in this many of the queueing delay.
+/// A round trip leaves a plateau if it differs by more than one part in this many of the queueing delay.
 const PLATEAU_TOLERANCE_ONE_IN: u32 = 4;
 /// A delay is no queue of this path if it survives a division of the window by this.
 const PLATEAU_REDUCTION: u64 = 3;
@@ -129,6 +129,12 @@ struct Plateau {
     round_trip: Duration,
     /// The part of the window that was in use at the start.
     window: u64,
+}
+
+impl Plateau {
+    fn contains(self, round_trip: Duration, queueing: Duration) -> bool {
+        self.round_trip.abs_diff(round_trip) <= queueing / PLATEAU_TOLERANCE_ONE_IN
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -271,10 +277,12 @@ impl Window {
         self.base = Some(self.base.map_or(sample, |base| base.min(sample)));
         self.recent = [nanos(sample), self.recent[0], self.recent[1]];
 
-        let round_trip = self.round_trip();
+        // One sample must not end a plateau. Jitter would end each one too early, and a longer route would then
+        // count as a queue indefinitely.
         let queueing = self.queueing();
-        self.plateau
-            .take_if(|plateau| plateau.round_trip.abs_diff(round_trip) > queueing / PLATEAU_TOLERANCE_ONE_IN);
+        let recent = self.recent.map(Duration::from_nanos);
+        self.plateau.take_if(|plateau| !recent.iter().any(|sample| plateau.contains(*sample, queueing)));
+
         if queueing > DELAY_MAX {
             self.drain(number, flight);
         }
@@ -300,8 +308,9 @@ impl Window {
         let plateau = *self.plateau.get_or_insert(Plateau { since: flight.now, round_trip, window: used });
 
         // A full queue is level too, but it drops much of the data.
-        let is_level =
+        let is_drained =
             self.bytes * PLATEAU_REDUCTION <= plateau.window || flight.now.since(plateau.since) >= DRAIN_TIME;
+        let is_level = is_drained && plateau.contains(round_trip, self.queueing());
         if is_level && self.round.lost * DELIVERED_PER_LOST_MIN <= self.round.delivered {
             *self = Self { bytes: self.bytes.max(plateau.window), base: Some(round_trip), ..Self::default() };
             return;

@@ -156,6 +156,18 @@ fn level_delay_drains_the_window_and_then_counts_as_a_longer_route() {
 }
 
 #[test]
+fn longer_route_is_recognised_despite_jitter() {
+    let mut sender = Sender::warm();
+    sender.path.on_unreachable(sender.now);
+
+    // The sender fills too little of its window to divide it by three, so only the time can end the plateau.
+    for round_trip in [230, 230, 230, 230, 230, 230, 195].into_iter().cycle().take(35) {
+        sender.round(2, 0, round_trip);
+    }
+    assert!(sender.path.unloaded_round_trip() >= Some(ms(195)));
+}
+
+#[test]
 fn idle_path_restarts_from_the_initial_window() {
     let segments_after = |idle| {
         let mut sender = Sender::warm();
