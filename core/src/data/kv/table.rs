@@ -99,8 +99,11 @@ impl Table {
 
     /// Replaces the entry of a key.
     pub(super) fn set(&mut self, key: &Key, entry: Entry) {
-        self.remove(key);
-        self.ids.insert((position(id_of(key)), key.clone()));
+        match self.entries.remove(key) {
+            Some(replaced) => self.remove_from_indices(key, &replaced),
+            None => _ = self.ids.insert((position(id_of(key)), key.clone())),
+        }
+
         self.add_to_indices(key, &entry);
         self.entries.insert(key.clone(), entry);
     }
@@ -115,11 +118,15 @@ impl Table {
         }
     }
 
-    pub(super) fn remove(&mut self, key: &Key) -> Option<Entry> {
-        let entry = self.entries.remove(key)?;
+    fn remove_from_indices(&mut self, key: &Key, entry: &Entry) {
         self.bytes -= entry.bytes(key);
         self.expiries.remove(&(entry.until, key.clone()));
-        self.tombstones.remove(key, &entry);
+        self.tombstones.remove(key, entry);
+    }
+
+    pub(super) fn remove(&mut self, key: &Key) -> Option<Entry> {
+        let entry = self.entries.remove(key)?;
+        self.remove_from_indices(key, &entry);
         self.ids.remove(&(position(id_of(key)), key.clone()));
         Some(entry)
     }
