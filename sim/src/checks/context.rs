@@ -100,6 +100,16 @@ impl CheckContext<'_> {
         self.must_agree || self.world.stable_since().is_some_and(|since| since + bound <= self.at)
     }
 
+    /// Returns whether each link is intact, or has dropped all datagrams for `bound`. A flapping or gray
+    /// partition counts as one change, but members lose and regain each other for as long as it lasts.
+    pub(super) fn has_settled_links(&self, bound: Duration) -> bool {
+        let is_settled = |from, to| {
+            self.nodes.connected(from, to)
+                || self.nodes.blocked_since(from, to).is_some_and(|since| since + bound <= self.at)
+        };
+        self.world.indices().all(|from| self.world.indices().all(|to| is_settled(from, to)))
+    }
+
     /// Returns the sides of the current partitions, or `None` if they are not separate.
     pub(super) fn sides(&self) -> Option<Vec<Vec<Index>>> {
         let sides = self.world.sides();

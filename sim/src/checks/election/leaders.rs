@@ -172,7 +172,7 @@ impl Check<CheckContext<'_>> for Leaders {
                     return cx.fail(node, format!("duplicate notice \"{leadership}\""));
                 }
 
-                if self.is_stable(cx.bounds.agreement, cx) {
+                if self.is_stable(cx.bounds.agreement, cx) && cx.has_settled_links(cx.bounds.agreement) {
                     let text = format!("notice \"{leadership}\", long after the last change");
                     return cx.fail(node, text);
                 }
@@ -270,6 +270,17 @@ mod tests {
 
         after_grant(98).assert_violation("long after");
         after_grant(99).assert_passes();
+    }
+
+    #[test]
+    fn late_leadership_notice_is_permitted_only_while_a_partition_flaps() {
+        let vacant = Notice::Leadership(Leadership::Vacant);
+        let mut history = Fixture::with_leases(2, "CE3");
+        let bound = history.bounds().agreement + Duration::from_secs(20);
+        history.flaps(0, 1).after(bound).notices(0, &vacant).assert_passes();
+
+        let mut history = Fixture::with_leases(2, "CE3");
+        history.partitions(0, 1).after(bound).notices(0, &vacant).assert_violation("long after");
     }
 
     #[test]

@@ -31,6 +31,8 @@ struct FakeCluster {
     now: Time,
     nodes: Vec<Option<Node>>,
     blocked_links: BTreeSet<(usize, usize)>,
+    /// Whether datagrams pass the blocked links for the moment.
+    is_flapping: bool,
     views: BTreeMap<(usize, NodeId), MemberState>,
     /// The number of restarts and updates that each observer has reported for each member.
     versions: BTreeMap<(usize, NodeId), (u64, u8)>,
@@ -79,7 +81,7 @@ impl Nodes for FakeCluster {
     }
 
     fn passes(&self, from: Index, to: Index) -> bool {
-        self.connected(from, to)
+        self.is_flapping || self.connected(from, to)
     }
 
     fn connected(&self, from: Index, to: Index) -> bool {
@@ -494,6 +496,11 @@ impl Fixture {
         self.cluster.blocked_links.extend([(a, b), (b, a)]);
         let cut = Partition::Pair { a: Index::new(a), b: Index::new(b) };
         self.observes(&Happening::CutMade { id: CutId(1), cut: &cut })
+    }
+
+    pub(crate) fn flaps(&mut self, a: usize, b: usize) -> &mut Self {
+        self.cluster.is_flapping = true;
+        self.partitions(a, b)
     }
 
     pub(crate) fn heals(&mut self) -> &mut Self {
