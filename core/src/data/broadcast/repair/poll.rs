@@ -209,6 +209,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn each_overrun_doubles_the_time_of_the_next_poll() {
+        let timeout = Duration::from_secs(1);
+        let mut now = Time::ZERO;
+        let mut poll = Poll::new(Ranges::default(), now);
+
+        let overruns = [(); 3].map(|()| {
+            now = now + timeout * 3;
+            let has_overrun = poll.note_overrun(timeout, now);
+            poll.restart(Ranges::default(), now);
+            has_overrun
+        });
+        assert_eq!(overruns, [true, true, false]);
+    }
+
+    #[test]
     fn message_is_unavailable_only_if_no_polled_member_has_it() {
         let state = |low, top, gaps: &[(u64, u64)], more| State {
             origin: NodeId(1),
