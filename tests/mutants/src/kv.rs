@@ -50,8 +50,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CK4", "CK5", "CM7"],
         patches: &[(
             TABLE,
-            "|local| entry.rank().cmp(&local.rank()))",
-            "|local| entry.rank().cmp(&local.rank()).reverse())",
+            "match entry.rank().cmp(&local.rank()) {",
+            "match entry.rank().cmp(&local.rank()).reverse() {",
         )],
         by: By::WideSweep,
     },

@@ -99,11 +99,14 @@ impl Table {
 
     /// Replaces the entry of a key.
     pub(super) fn set(&mut self, key: &Key, entry: Entry) {
-        match self.entries.remove(key) {
-            Some(replaced) => self.remove_from_indices(key, &replaced),
-            None => _ = self.ids.insert((position(id_of(key)), key.clone())),
-        }
+        let Some(replaced) = self.entries.remove(key) else { return self.insert_new(key, entry) };
+        self.remove_from_indices(key, &replaced);
+        self.add_to_indices(key, &entry);
+        self.entries.insert(key.clone(), entry);
+    }
 
+    fn insert_new(&mut self, key: &Key, entry: Entry) {
+        self.ids.insert((position(id_of(key)), key.clone()));
         self.add_to_indices(key, &entry);
         self.entries.insert(key.clone(), entry);
     }
@@ -133,10 +136,12 @@ impl Table {
 
     /// Merges another member's entry. The last write wins, and copies of one write keep the earlier expiry.
     pub(super) fn merge(&mut self, key: &Key, entry: Entry) -> MergeResult {
-        let local = self.entries.get(key);
-        let order = local.map_or(core::cmp::Ordering::Greater, |local| entry.rank().cmp(&local.rank()));
+        let Some(local) = self.entries.get(key) else {
+            self.insert_new(key, entry);
+            return MergeResult::Newer;
+        };
 
-        match order {
+        match entry.rank().cmp(&local.rank()) {
             core::cmp::Ordering::Less => MergeResult::Older,
             core::cmp::Ordering::Greater => {
                 self.set(key, entry);
@@ -155,9 +160,15 @@ impl Table {
 
     /// Returns whether there is room for another member's entry. Deletes are always accepted.
     pub(super) fn has_room(&self, key: &Key, entry: &Entry, quota: usize) -> bool {
-        let before = self.entries.get(key).map_or(0, |local| local.bytes(key));
+        let limit = quota.saturating_mul(QUOTA_FACTOR);
         let new = entry.bytes(key);
-        new <= before || self.bytes - before + new <= quota.saturating_mul(QUOTA_FACTOR)
+        if self.bytes + new <= limit {
+            return true;
+        }
+
+        // Only a table that is nearly full needs the size of the entry that would be replaced.
+        let before = self.entries.get(key).map_or(0, |local| local.bytes(key));
+        new <= before || self.bytes - before + new <= limit
     }
 
     pub(super) fn postpone_expiries(&mut self, delay: Duration) {
