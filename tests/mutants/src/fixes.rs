@@ -6,13 +6,15 @@ use super::{By, Mutant};
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-copy-of-a-process-looks-like-a-replay",
-        checks: &["CM2", "CM6"],
+        checks: &["F5"],
         patches: &[(
             "core/src/transport/link/seal/replay.rs",
             "if incarnation > self.incarnation && sequence",
             "if false && incarnation > self.incarnation && sequence",
         )],
-        by: By::Plan("a-copied-process-repeats-sequence-numbers"),
+        by: By::Unit(
+            "transport::link::seal::replay::tests::higher_incarnation_restarts_the_sequence_without_admitting_replays",
+        ),
     },
     Mutant {
         name: "an-isolated-observer-trusts-its-final-pings",

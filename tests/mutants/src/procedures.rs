@@ -41,13 +41,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "a-stop-check-tests-no-disk",
-        checks: &["expect"],
+        checks: &["J9"],
         patches: &[(
             "core/src/coordination/admin/stop_check.rs",
             "!self.election.has_written(serial)",
             "false",
         )],
-        by: By::ProceduresSweep,
+        by: By::Unit(
+            "coordination::election::tests::procedures::guards::stop_check_finds_a_failed_idle_disk_without_costing_the_leader",
+        ),
     },
     Mutant {
         name: "a-stop-check-tests-no-links",
