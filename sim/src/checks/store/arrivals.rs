@@ -4,7 +4,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use bruit_core::{Command, Node, NodeId, Notice, Time, Version};
+use bruit_core::{Command, Node, NodeId, Notice, Time, Version, Write};
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
@@ -78,6 +78,15 @@ impl Arrivals {
         Some(())
     }
 
+    /// Stops expecting the keys that these writes remove. A joiner may learn of that before its witness does.
+    fn on_kv_writes(&mut self, writes: &[Write]) {
+        for write in writes.iter().filter(|write| write.value.is_none() || write.ttl.is_some()) {
+            for joiner in self.joiners.values_mut() {
+                joiner.keys.retain(|(key, _)| *key != write.key);
+            }
+        }
+    }
+
     fn on_ready(&mut self, index: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(Joiner { since, witness, keys, maps }) = self.joiners.remove(&index) else { return Ok(()) };
         let (Some(node), Some(witness)) = (cx.node(index), cx.node(witness)) else { return Ok(()) };
@@ -146,6 +155,9 @@ impl Check<CheckContext<'_>> for Arrivals {
             Happening::Handled { node } if self.joiners.contains_key(&node) && cx.nodes.is_ready(node) => {
                 return self.on_ready(node, cx);
             }
+            Happening::Command { command: Command::Kv(writes) | Command::KvIfChanged(writes), .. } => {
+                self.on_kv_writes(writes);
+            }
             Happening::Command { node, command: Command::Leave { .. } } => self.on_leave(node, cx),
             Happening::Notice { node, notice: Notice::MapNotHandedOver } => _ = self.leavers.remove(&node),
             Happening::Notice { node, notice: Notice::Departed { acknowledged: true, alone: false } } => {
@@ -178,10 +190,22 @@ impl Check<CheckContext<'_>> for Arrivals {
 
 #[cfg(test)]
 mod tests {
-    use bruit_core::Write;
-
     use super::*;
-    use crate::checks::tests::fixture::Fixture;
+    use crate::checks::tests::fixture::{Fixture, config, kv_put, node};
+
+    #[test]
+    fn joiner_without_a_key_is_detected_unless_a_member_has_deleted_it() {
+        let after_delete_of = |key: &str| {
+            let mut history = Fixture::new(2, "CK10");
+            history.all_members_up().executes(0, kv_put("flag")).executes(1, kv_put("flag"));
+            history.after_secs(10).starts(node(3, 1, config()));
+            history.receives_command(1, &Command::Kv(vec![Write::delete(key)])).handles(2);
+            history
+        };
+
+        after_delete_of("other").assert_violation("without the key flag");
+        after_delete_of("flag").assert_passes();
+    }
 
     #[test]
     fn leave_that_loses_a_map_write_silently_is_detected() {
