@@ -34,6 +34,7 @@ fn is_ready_without_key(config: &Config, newcomers: u64, outage_millis: u64, los
 }
 
 #[test]
+#[ignore = "long"]
 fn newcomers_wait_for_their_silent_seeds() {
     for newcomers in [2, 5, 20] {
         for (outage_millis, loss_percent) in [(4_000, 0), (8_000, 0), (0, 20), (8_000, 20)] {

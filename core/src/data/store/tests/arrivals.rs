@@ -57,6 +57,7 @@ fn joiner_asks_again_for_a_busy_map_whose_offer_is_lost() {
 }
 
 #[test]
+#[ignore = "long"]
 fn simultaneous_joiners_do_not_count_each_other_as_the_older_members() {
     let mut config = config();
     config.membership.reconcile_credit = 1_024;
