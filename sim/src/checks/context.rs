@@ -100,14 +100,10 @@ impl CheckContext<'_> {
         self.must_agree || self.world.stable_since().is_some_and(|since| since + bound <= self.at)
     }
 
-    /// Returns whether each link is intact, or has dropped all datagrams for `bound`. A flapping or gray
-    /// partition counts as one change, but members lose and regain each other for as long as it lasts.
-    pub(super) fn has_settled_links(&self, bound: Duration) -> bool {
-        let is_settled = |from, to| {
-            self.nodes.connected(from, to)
-                || self.nodes.blocked_since(from, to).is_some_and(|since| since + bound <= self.at)
-        };
-        self.world.indices().all(|from| self.world.indices().all(|to| is_settled(from, to)))
+    /// Returns whether a link from or to `node` flaps. A flapping partition counts as one change, but the
+    /// process loses and regains its peers for as long as it lasts.
+    pub(super) fn has_flapping_link(&self, node: Index) -> bool {
+        self.world.indices().any(|peer| self.nodes.flaps(node, peer) || self.nodes.flaps(peer, node))
     }
 
     /// Returns the sides of the current partitions, or `None` if they are not separate.

@@ -76,6 +76,11 @@ pub trait Nodes {
     fn blocked_since(&self, from: Index, to: Index) -> Option<Time> {
         (!self.passes(from, to)).then_some(Time::ZERO)
     }
+    /// Returns whether a flapping partition covers the link from `from` to `to`, in either of its phases.
+    fn flaps(&self, from: Index, to: Index) -> bool {
+        let _ = (from, to);
+        false
+    }
     /// Returns whether some processes can never reach each other, because they have no addresses in a common
     /// network.
     fn is_parted(&self) -> bool {
@@ -264,6 +269,10 @@ impl<P: Process> Nodes for Cluster<P> {
 
     fn blocked_since(&self, from: Index, to: Index) -> Option<Time> {
         self.network.blocked_since(self.now, from, to)
+    }
+
+    fn flaps(&self, from: Index, to: Index) -> bool {
+        self.network.flaps(from, to)
     }
 
     fn is_parted(&self) -> bool {

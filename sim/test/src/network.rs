@@ -446,6 +446,12 @@ impl Network {
         self.partitions.blocked_since(now, from, to)
     }
 
+    /// Returns whether a flapping partition covers the link from `from` to `to`, in either of its phases.
+    #[doc(hidden)]
+    pub fn flaps(&self, from: Index, to: Index) -> bool {
+        self.partitions.flaps(from, to)
+    }
+
     /// Returns the shortest time that a datagram from `from` to `to` can take.
     pub(crate) fn delay_min(&self, from: Index, to: Index) -> Duration {
         Duration::from_nanos(self.profiles[self.profile(from, to)].delay_min)

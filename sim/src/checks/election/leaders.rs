@@ -172,7 +172,7 @@ impl Check<CheckContext<'_>> for Leaders {
                     return cx.fail(node, format!("duplicate notice \"{leadership}\""));
                 }
 
-                if self.is_stable(cx.bounds.agreement, cx) && cx.has_settled_links(cx.bounds.agreement) {
+                if self.is_stable(cx.bounds.agreement, cx) && !cx.has_flapping_link(node) {
                     let text = format!("notice \"{leadership}\", long after the last change");
                     return cx.fail(node, text);
                 }
@@ -273,11 +273,12 @@ mod tests {
     }
 
     #[test]
-    fn late_leadership_notice_is_permitted_only_while_a_partition_flaps() {
+    fn late_leadership_notice_is_permitted_only_behind_a_flapping_link() {
         let vacant = Notice::Leadership(Leadership::Vacant);
-        let mut history = Fixture::with_leases(2, "CE3");
+        let mut history = Fixture::with_leases(3, "CE3");
         let bound = history.bounds().agreement + Duration::from_secs(20);
         history.flaps(0, 1).after(bound).notices(0, &vacant).assert_passes();
+        history.notices(2, &vacant).assert_violation("long after");
 
         let mut history = Fixture::with_leases(2, "CE3");
         history.partitions(0, 1).after(bound).notices(0, &vacant).assert_violation("long after");

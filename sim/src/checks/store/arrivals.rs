@@ -26,6 +26,8 @@ pub(crate) struct Arrivals {
     joiners: BTreeMap<Index, Joiner>,
     /// The version of each leaving member's map.
     leavers: BTreeMap<Index, Version>,
+    /// The keys that each process's unanswered KV write deletes, or gives a TTL.
+    removals: BTreeMap<Index, Vec<String>>,
 }
 
 /// What all members had when a new one started.
@@ -78,12 +80,16 @@ impl Arrivals {
         Some(())
     }
 
-    /// Stops expecting the keys that these writes remove. A joiner may learn of that before its witness does.
-    fn on_kv_writes(&mut self, writes: &[Write]) {
-        for write in writes.iter().filter(|write| write.value.is_none() || write.ttl.is_some()) {
-            for joiner in self.joiners.values_mut() {
-                joiner.keys.retain(|(key, _)| *key != write.key);
-            }
+    fn on_kv_writes(&mut self, node: Index, writes: &[Write]) {
+        let removals = writes.iter().filter(|write| write.value.is_none() || write.ttl.is_some());
+        self.removals.insert(node, removals.map(|write| write.key.clone()).collect());
+    }
+
+    /// Stops expecting the keys that an accepted write removes. A joiner may learn of it before its witness.
+    fn on_answer(&mut self, node: Index, is_accepted: bool) {
+        let Some(removed) = self.removals.remove(&node).filter(|_| is_accepted) else { return };
+        for joiner in self.joiners.values_mut() {
+            joiner.keys.retain(|(key, _)| !removed.contains(key));
         }
     }
 
@@ -155,9 +161,10 @@ impl Check<CheckContext<'_>> for Arrivals {
             Happening::Handled { node } if self.joiners.contains_key(&node) && cx.nodes.is_ready(node) => {
                 return self.on_ready(node, cx);
             }
-            Happening::Command { command: Command::Kv(writes) | Command::KvIfChanged(writes), .. } => {
-                self.on_kv_writes(writes);
+            Happening::Command { node, command: Command::Kv(writes) | Command::KvIfChanged(writes) } => {
+                self.on_kv_writes(node, writes);
             }
+            Happening::Answered { node, answer } => self.on_answer(node, answer.is_ok()),
             Happening::Command { node, command: Command::Leave { .. } } => self.on_leave(node, cx),
             Happening::Notice { node, notice: Notice::MapNotHandedOver } => _ = self.leavers.remove(&node),
             Happening::Notice { node, notice: Notice::Departed { acknowledged: true, alone: false } } => {
@@ -190,21 +197,25 @@ impl Check<CheckContext<'_>> for Arrivals {
 
 #[cfg(test)]
 mod tests {
+    use bruit_core::{Answer, Rejected};
+
     use super::*;
     use crate::checks::tests::fixture::{Fixture, config, kv_put, node};
 
     #[test]
     fn joiner_without_a_key_is_detected_unless_a_member_has_deleted_it() {
-        let after_delete_of = |key: &str| {
+        let after_delete_of = |key: &str, answer| {
             let mut history = Fixture::new(2, "CK10");
             history.all_members_up().executes(0, kv_put("flag")).executes(1, kv_put("flag"));
             history.after_secs(10).starts(node(3, 1, config()));
-            history.receives_command(1, &Command::Kv(vec![Write::delete(key)])).handles(2);
+            history.receives_command(1, &Command::Kv(vec![Write::delete(key)]));
+            history.answers(1, answer).handles(2);
             history
         };
 
-        after_delete_of("other").assert_violation("without the key flag");
-        after_delete_of("flag").assert_passes();
+        after_delete_of("other", Ok(Answer::Done)).assert_violation("without the key flag");
+        after_delete_of("flag", Err(Rejected::Stopped)).assert_violation("without the key flag");
+        after_delete_of("flag", Ok(Answer::Done)).assert_passes();
     }
 
     #[test]

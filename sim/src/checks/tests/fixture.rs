@@ -31,7 +31,7 @@ struct FakeCluster {
     now: Time,
     nodes: Vec<Option<Node>>,
     blocked_links: BTreeSet<(usize, usize)>,
-    /// Whether datagrams pass the blocked links for the moment.
+    /// Whether the blocked links flap.
     is_flapping: bool,
     views: BTreeMap<(usize, NodeId), MemberState>,
     /// The number of restarts and updates that each observer has reported for each member.
@@ -81,7 +81,11 @@ impl Nodes for FakeCluster {
     }
 
     fn passes(&self, from: Index, to: Index) -> bool {
-        self.is_flapping || self.connected(from, to)
+        self.connected(from, to)
+    }
+
+    fn flaps(&self, from: Index, to: Index) -> bool {
+        self.is_flapping && !self.connected(from, to)
     }
 
     fn connected(&self, from: Index, to: Index) -> bool {

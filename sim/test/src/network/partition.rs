@@ -401,6 +401,11 @@ impl Partitions {
         !self.active.iter().any(|partition| partition.affects(from, to))
     }
 
+    /// Returns whether a flapping partition covers the link from `from` to `to`, in either of its phases.
+    pub(super) fn flaps(&self, from: Index, to: Index) -> bool {
+        self.active.iter().any(|partition| partition.flap.is_some() && partition.affects(from, to))
+    }
+
     /// Returns when the oldest partition that drops all datagrams from `from` to `to` last started to do so.
     pub(super) fn blocked_since(&self, now: Time, from: Index, to: Index) -> Option<Time> {
         let complete =
@@ -453,7 +458,9 @@ mod tests {
             2,
             InFlight::Drop,
         );
+        assert!(!partitions.flaps(Index(0), Index(1)));
         partitions.flap(id, Flap { down: Duration::from_secs(2), up: Duration::from_secs(3) });
+        assert!(partitions.flaps(Index(0), Index(1)) && !partitions.flaps(Index(0), Index(0)));
 
         let open: Vec<bool> =
             (10..20).map(|at| partitions.connected(Time::from_secs(at), Index(0), Index(1))).collect();
