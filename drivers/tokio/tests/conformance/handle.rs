@@ -26,7 +26,9 @@ pub(crate) fn member_maps_are_readable_by_key_prefix_and_snapshot(kinds: [Driver
     };
 
     put(&a, "job/1", "from a");
-    until("b has the key", || on_either!(&b, bruit => bruit.latest("job/1")).is_some());
+    for node in [&b, &c] {
+        until("the member has the key", || on_either!(node, bruit => bruit.latest("job/1")).is_some());
+    }
     put(&b, "job/1", "from b");
     put(&b, "job/2", "from b");
     until("c has both keys", || on_either!(&c, bruit => bruit.keys("job/")) == ["job/1", "job/2"]);
