@@ -119,12 +119,17 @@ impl Subject {
             out.clear();
         }
         assert_eq!(node.member_count(), n as usize, "everyone is in the table");
-        // Most members have run for a while.
-        let now = now + Duration::from_secs(60);
-        node.handle_into(Event::Tick, now, &mut out);
+
+        // No peer responds, so the initial sync of the KV store times out, and then that of the member maps.
         let mut subject = Self { node, out, now };
+        for _ in 0..2 {
+            subject.now = subject.now + Duration::from_secs(30);
+            subject.node.handle_into(Event::Tick, subject.now, &mut subject.out);
+        }
+
         // The two pieces of news leave on acks.
         subject.drain();
+        assert!(subject.node.readiness(subject.now).is_ready(), "the cases measure a settled member");
         subject
     }
 
