@@ -32,6 +32,11 @@ pub(crate) struct OneOwner(BTreeMap<ShardKey, (Index, u64)>);
 
 impl Check<CheckContext<'_>> for OneOwner {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        // The next process may get the same token in another generation.
+        if let Happening::Crashed { node } = *event {
+            self.0.retain(|_, (owner, _)| *owner != node);
+        }
+
         let Some((node, key, ShardChange::Gained { token })) = change(event, cx) else {
             return Ok(());
         };
@@ -183,6 +188,13 @@ mod tests {
         owned("CH1").0.after_secs(16).notices(1, &gained(token + 9)).assert_passes();
         owned("CH2").0.notices(1, &gained(token)).assert_violation("did not increase");
         owned("CH2").0.notices(1, &gained(token + 1)).assert_passes();
+    }
+
+    #[test]
+    fn grant_of_a_crashed_process_is_not_attributed_to_its_successor() {
+        let (mut history, token) = owned("CH1");
+        history.crashes(0).sets_node(0, participant(1, GAINED_AT));
+        history.notices(1, &notice(ShardChange::Gained { token: token + 9 })).assert_passes();
     }
 
     #[test]
