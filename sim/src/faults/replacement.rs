@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use bruit_core::{Node, Phase, Readiness, Version};
 
 use super::Plan;
-use crate::base::Index;
+use crate::base::{FLAG_PERIODS, Index};
 use crate::kernel::{Cluster, Memory, Op, Sim, Violation, is_old_release};
 
 /// The time limit for all members to become ready.
@@ -41,6 +41,12 @@ pub(super) fn replace_all(sim: &mut Sim<Node>, plan: &Plan) -> Result<(), Violat
     if self::members(sim.cluster()).filter(|(_, node)| node.kv().is_kept()).count() == 1 {
         return Ok(());
     }
+
+    // The plan's faults may have left a member with a bad link, which outlasts the time limit for readiness.
+    // Check CM2 verifies that a fault explains it.
+    let has_only_good_links =
+        |cluster: &Cluster<Node>| self::members(cluster).all(|(_, node)| node.bad_link().is_none());
+    sim.run_until(plan.config().membership.probe_interval * FLAG_PERIODS, has_only_good_links)?;
 
     let before = kv_versions(sim.cluster());
     for (position, node) in members.into_iter().enumerate() {
