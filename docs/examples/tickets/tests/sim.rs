@@ -1,7 +1,13 @@
+use std::time::Duration;
+
 use tickets::Tickets;
 
 pub fn tickets() -> bruit_test::testing::Test<Tickets> {
     let test = bruit_test::check(Tickets::default).voters(3).lose_a_member().workload(Tickets::random_order);
+
+    // The creation of the registers needs all voters, so none may be lost before the first counter has opened.
+    let test = test.warm_up(Duration::from_secs(5));
+
     test.always("no ticket is issued twice", |run| {
         let mut new = run.notes().iter().rev().take_while(|note| note.at == run.now());
         new.all(|note| run.notes().iter().filter(|other| other.text == note.text).count() == 1)
