@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 use std::io::Write as _;
-use std::os::fd::AsFd;
 use std::sync::{Mutex, PoisonError};
 
 use crate::base::failure::Failure;
@@ -17,9 +16,15 @@ pub(crate) const JOURNAL_ERROR: &str = "<3>";
 pub(crate) const JOURNAL_WARNING: &str = "<4>";
 
 /// Compares an output with `JOURNAL_STREAM`, which a process can inherit with another output (systemd.exec(5)).
-pub(crate) fn is_journal(output: impl AsFd) -> bool {
+#[cfg(unix)]
+pub(crate) fn is_journal(output: impl std::os::fd::AsFd) -> bool {
     let stream = rustix::fs::fstat(output).map(|stat| format!("{}:{}", stat.st_dev, stat.st_ino));
     stream.is_ok_and(|stream| std::env::var("JOURNAL_STREAM") == Ok(stream))
+}
+
+#[cfg(not(unix))]
+pub(crate) fn is_journal(_output: impl std::io::Write) -> bool {
+    false
 }
 
 /// Prints a message to standard error. In the journal, it is a warning only if it says so.
