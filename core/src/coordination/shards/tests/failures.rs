@@ -144,7 +144,10 @@ fn backoff_is_disabled_while_legacy_participant_is_live() {
 #[test]
 #[ignore = "long"]
 fn flap_damping_does_not_affect_the_shard_assignment() {
-    let mut lan = cluster(&set());
+    let mut lan = Lan::new(0);
+    (1..=5).for_each(|id| start(&mut lan, id));
+    lan.run(5_000);
+
     let is_damped = |lan: &Lan| lan.nodes[&1].probation(NodeId(4)).is_some();
     for _ in 0..lan.nodes[&1].config().membership.probation_returns + 1 {
         let paused = lan.nodes.remove(&4).expect("the node is running");
@@ -154,10 +157,14 @@ fn flap_damping_does_not_affect_the_shard_assignment() {
         });
         lan.nodes.insert(4, paused);
         lan.event(4, crate::api::event::Event::Tick);
-        lan.run_workers(3_000);
+        lan.run(3_000);
     }
 
-    lan.run_workers(15_000);
+    // A probation ends before a rebalancing would start, so the test uses the first assignment.
+    for id in 1..=4 {
+        lan.command(id, Command::OpenShards(set()));
+    }
+    lan.run_workers(5_000);
     assert!(is_damped(&lan));
     assert_eq!(lan.shares(), [(1, 3), (2, 3), (3, 3), (4, 3)]);
 }
