@@ -77,7 +77,9 @@ impl Builder {
             return;
         };
 
-        let at = self.duration(first.at, self.plan.safety.max(first.at));
+        // The read after the longest timeout must precede the healing.
+        let latest = self.plan.safety.saturating_sub(Duration::from_millis((1 << 10) + 2));
+        let at = self.duration(first.at, self.plan.safety.max(first.at)).min(latest);
         let node = self.node();
         for number in 0..self.number(0, 8) {
             let request = RegisterRequest::put("impatient", number.to_string());

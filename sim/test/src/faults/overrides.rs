@@ -30,17 +30,26 @@ pub fn apply(acts: &[Act], config: &mut Config) -> Result<(), String> {
     };
     validate_extended(config).map_err(|error| error.to_string())?;
 
-    for op in acts.iter().flat_map(|act| act.op.flatten()) {
-        if let Op::SetLease { lease, .. } = *op {
-            duration_at_most("lease", lease, config.election.lease)
-                .map_err(|error| format!("set-lease: {error} (`election.lease`)"))?;
+    let ops: Vec<&Op> = acts.iter().flat_map(|act| act.op.flatten()).collect();
+    for (position, op) in ops.iter().enumerate() {
+        let Op::SetLease { nodes, lease } = op else { continue };
 
-            let changed = with_lease(config, Some(lease));
-            changed
-                .validate()
-                .and_then(|()| validate_extended(&changed))
-                .map_err(|error| format!("set-lease: {error}"))?;
+        // The checks compute their bounds from the run's lease, so a longer one must be corrected.
+        let is_corrected = |node| {
+            ops[position + 1..]
+                .iter()
+                .any(|op| matches!(op, Op::SetLease { nodes, .. } if nodes.contains(node)))
+        };
+        if !nodes.iter().all(is_corrected) {
+            duration_at_most("lease", *lease, config.election.lease)
+                .map_err(|error| format!("set-lease: {error} (`election.lease`)"))?;
         }
+
+        let changed = with_lease(config, Some(*lease));
+        changed
+            .validate()
+            .and_then(|()| validate_extended(&changed))
+            .map_err(|error| format!("set-lease: {error}"))?;
     }
     Ok(())
 }

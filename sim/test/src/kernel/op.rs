@@ -739,8 +739,8 @@ pub enum Op {
         /// The processes.
         #[serde(with = "crate::base::names::group")]
         nodes: Vec<Index>,
-        /// The new lease; at most the run's lease, from which the checks compute their bounds. Zero turns the
-        /// election off.
+        /// The new lease. The last one of a process is at most the run's lease, from which the checks compute
+        /// their bounds. Zero turns the election off.
         #[serde(with = "crate::base::span")]
         lease: Duration,
     },
