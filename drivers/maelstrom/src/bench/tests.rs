@@ -104,9 +104,9 @@ fn single_node_run_is_valid() {
 #[ignore = "long"]
 fn presets_meet_performance_targets() {
     let goals = [
-        (Preset::Latency, (1_490, 400, 600)),
-        (Preset::Bandwidth, (790, 1_050, 2_000)),
-        (Preset::Collected, (490, 270, 700)),
+        (Preset::Latency, (1_400, 400, 600)),
+        (Preset::Bandwidth, (700, 1_050, 2_000)),
+        (Preset::Collected, (400, 270, 700)),
     ];
 
     for (preset, goal) in goals {
