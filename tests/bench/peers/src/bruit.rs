@@ -120,7 +120,7 @@ impl Subject {
         }
         assert_eq!(node.member_count(), n as usize, "everyone is in the table");
 
-        // No peer responds, so the initial sync of the KV store times out, and then that of the member maps.
+        // The peers are silent. The KV sync times out at the first tick, and the map sync at the second.
         let mut subject = Self { node, out, now };
         for _ in 0..2 {
             subject.now = subject.now + Duration::from_secs(30);
