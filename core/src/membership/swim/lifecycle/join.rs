@@ -42,6 +42,9 @@ const TRIES_WITH_ADDRESS: u32 = 3;
 /// An unanswered Join is first repeated after this fraction of `join_interval`.
 const FIRST_REPEAT_DIVISOR: u32 = 16;
 
+/// A node with more seeds than this makes no quick repetitions.
+const REPEATED_SEEDS_MAX: usize = 8;
+
 /// A refusal counts for this many join intervals, which outlasts the loss of several Joins.
 const REFUSAL_INTERVALS: u32 = 20;
 
@@ -122,9 +125,14 @@ impl Membership {
     }
 
     /// Schedules the quick repetitions of the Joins that are about to be sent.
+    ///
+    /// A node with many seeds does without them. One of its seeds is likely to be running, and on a network whose
+    /// round trip is longer than the pause, every seed would answer every repetition.
     pub(in crate::membership::swim) fn repeat_joins_soon(&mut self, cx: &Ctx<'_>) {
         self.join_targets.repeat_delay = cx.config.membership.join_interval / FIRST_REPEAT_DIVISOR;
-        if !self.join_targets.has_no_target_except(self.members.local.addr) {
+
+        let seeds = self.join_targets.seeds_and_peers(self.members.local.addr).count();
+        if (1..=REPEATED_SEEDS_MAX).contains(&seeds) {
             self.members.deadlines.arm(Timer::JoinRepeat, cx.now + self.join_targets.repeat_delay, cx.now);
         }
     }

@@ -51,6 +51,20 @@ fn partitioned_with_seed(seed: SocketAddr) -> Lan {
     lan
 }
 
+// Rule B13.
+#[test]
+fn first_joins_are_repeated_quickly_only_to_few_seeds() {
+    for (seed_count, joins) in [(1, 4), (8, 4), (9, 1), (24, 1)] {
+        let seeds: Vec<u64> = (10..10 + seed_count).collect();
+        let mut lan = Lan::new(0);
+        lan.start_with_seeds(1, boot(1, 1), &Config::lan("test"), &seeds);
+
+        // The first regular retry is due after 500 ms.
+        lan.run(400);
+        assert_eq!(cookies_sent(&lan, addr(10)).len(), joins, "{seed_count} seeds");
+    }
+}
+
 #[test]
 fn joiner_drops_a_cookie_that_gets_no_response() {
     let mut lan = converged(2);
