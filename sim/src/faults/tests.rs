@@ -75,6 +75,18 @@ fn lease_that_a_member_or_the_checks_cannot_use_is_rejected() {
 }
 
 #[test]
+fn long_lease_must_be_corrected_later_in_time_whatever_the_order_of_the_acts() {
+    let set_lease = |at, lease| Act {
+        at: Duration::from_secs(at),
+        op: Op::SetLease { nodes: vec![Index(0)], lease: Duration::from_secs(lease) },
+    };
+    let is_valid = |acts| Plan { acts, ..Generator::Procedures.plan(0) }.validate().is_ok();
+
+    assert!(is_valid(vec![set_lease(2, 2), set_lease(1, 6)]));
+    assert!(!is_valid(vec![set_lease(2, 6), set_lease(1, 2)]));
+}
+
+#[test]
 fn crash_at_a_write_keeps_exactly_the_earlier_writes() -> Result<(), Violation> {
     for (skip, stored, all) in [(0, false, false), (0, true, true), (1, false, true), (1, true, false)] {
         let mut sim = trial::nodes(1, Config::lan("sim"));

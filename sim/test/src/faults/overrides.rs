@@ -30,7 +30,11 @@ pub fn apply(acts: &[Act], config: &mut Config) -> Result<(), String> {
     };
     validate_extended(config).map_err(|error| error.to_string())?;
 
-    let ops: Vec<&Op> = acts.iter().flat_map(|act| act.op.flatten()).collect();
+    // A scenario file may list its operations in any order.
+    let mut by_time: Vec<&Act> = acts.iter().collect();
+    by_time.sort_by_key(|act| act.at);
+
+    let ops: Vec<&Op> = by_time.iter().flat_map(|act| act.op.flatten()).collect();
     for (position, op) in ops.iter().enumerate() {
         let Op::SetLease { nodes, lease } = op else { continue };
 
