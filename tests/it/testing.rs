@@ -266,7 +266,10 @@ fn report_identifies_the_lost_datagram_that_caused_the_failure() {
     let failure = test.try_run().expect_err("a datagram is lost");
     let after = failure.shrunk.after;
     assert_eq!((after.members, after.operations, after.lost), (2, 1, Some(1)), "{failure}");
-    assert!(failure.to_string().contains("loses its datagram to n2: 14 bytes"), "{failure}");
+    assert!(failure.shrunk.complete, "{failure}");
+
+    let lost = "loses its datagram to n2: app-datagram port 1, 14 bytes";
+    assert!(failure.to_string().contains(lost), "{failure}");
 }
 
 #[test]

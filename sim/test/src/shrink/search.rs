@@ -151,6 +151,11 @@ impl<'a, S: Subject> Search<'a, S> {
 
     /// Like [`Self::try_candidate`], but retries with up to `tries` other seeds.
     pub(super) fn try_with_seeds(&mut self, candidate: &S, tries: u64) -> bool {
+        // Another seed alone makes nothing smaller. If the run fails with every seed, the caller would never stop.
+        if *candidate == self.best {
+            return false;
+        }
+
         (0..=tries).any(|attempt| {
             let mut candidate = candidate.clone();
             // The seed also selects the long trials. This step keeps a long one long, and a short one short.
