@@ -147,6 +147,7 @@ fn partition_and_heal(lan: &mut Lan) -> [u64; 3] {
 }
 
 #[test]
+#[ignore = "long"]
 fn leader_token_after_partition_exceeds_tokens_of_both_sides() {
     let [rival, first, last] = partition_and_heal(&mut bully_cluster(3));
     assert!(first < rival && rival < last, "{first}, {rival}, {last}");

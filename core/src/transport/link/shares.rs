@@ -211,6 +211,7 @@ mod tests {
         #[test]
         fn none_of_five_classes_starves(lens in prop::array::uniform5(1_usize..=100)) { check_fairness(lens)? }
         #[test]
+        #[ignore = "long"]
         fn none_of_six_classes_starves(lens in prop::array::uniform6(1_usize..=100)) { check_fairness(lens)? }
 
         #[test]

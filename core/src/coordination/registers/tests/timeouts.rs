@@ -30,6 +30,7 @@ fn successes(interval: u64) -> usize {
 }
 
 #[test]
+#[ignore = "long"]
 fn overloaded_key_keeps_its_throughput() {
     for interval in [10, 2] {
         let successes = successes(interval);

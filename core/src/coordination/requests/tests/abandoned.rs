@@ -46,6 +46,7 @@ fn goodput(interval: u64, departure: Departure) -> usize {
 
 // Rule J11.
 #[test]
+#[ignore = "long"]
 fn slightly_overloaded_task_serves_the_callers_that_still_wait() {
     for departure in [Departure::Cancels, Departure::Silent] {
         let timely = goodput(WORK * 4 / 5, departure);

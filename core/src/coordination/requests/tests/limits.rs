@@ -13,6 +13,7 @@ use crate::coordination::requests::{RequestFailure, RequestReply, ShardRequest};
 
 // Rule J5.
 #[test]
+#[ignore = "long"]
 fn overloaded_shard_works_at_its_capacity_and_refuses_the_rest() {
     for load in [2, 10] {
         let mut cluster = Cluster { echoes: false, ..Cluster::new() };

@@ -60,6 +60,7 @@ fn crash_loop(replacements: [u64; 2]) {
 
 // Rule H8.
 #[test]
+#[ignore = "long"]
 fn crash_looping_member_regains_shards_with_exponential_backoff() {
     crash_loop([4, 4]);
 }

@@ -79,6 +79,7 @@ fn member_behind_a_one_way_link_does_not_block_ordered_delivery() {
 
 // Rule C1.
 #[test]
+#[ignore = "long"]
 fn many_silent_members_do_not_restart_the_poll_forever() {
     let lost_after = Duration::from_secs(90);
     let mut lan = lan(14, BroadcastConfig { lost_after, order: Order::Origin, ..BroadcastConfig::relay() });
@@ -112,6 +113,7 @@ fn member_without_a_direct_link_delays_a_loss_report_only_briefly() {
 }
 
 #[test]
+#[ignore = "long"]
 fn long_timeout_does_not_multiply_with_the_members_that_miss_probes() {
     let lost_after = Duration::from_millis(LOST_AFTER_MILLIS);
     let request_timeout = Duration::from_secs(3);

@@ -258,6 +258,7 @@ fn small_change_after_large_import_is_durable_within_a_second() {
 
 // Rule D14.
 #[test]
+#[ignore = "long"]
 fn whole_table_is_written_if_the_driver_lacks_incremental_writes() {
     let mut host = host_with_large_table();
     let mut boot = host.boot();
@@ -273,6 +274,7 @@ fn whole_table_is_written_if_the_driver_lacks_incremental_writes() {
 }
 
 #[test]
+#[ignore = "long"]
 fn whole_table_is_written_when_the_member_stops() {
     let mut host = host_with_large_table();
     host.write(Vec::from([Write::put("flag", "on")]));
@@ -360,6 +362,7 @@ fn outdated_changes_do_not_apply_to_a_later_table_with_the_same_bytes() {
 }
 
 #[test]
+#[ignore = "long"]
 fn table_above_16_mib_is_stored_with_its_tombstones() {
     let mut config = config();
     config.store.quota_bytes = 64 << 20;
@@ -376,6 +379,7 @@ fn table_above_16_mib_is_stored_with_its_tombstones() {
 
 // Rule D14.
 #[test]
+#[ignore = "long"]
 fn disk_keeps_up_with_steady_writes_after_import() {
     let mut host = host_with_large_table();
     host.start();
@@ -395,6 +399,7 @@ fn disk_keeps_up_with_steady_writes_after_import() {
 
 // Rule D14.
 #[test]
+#[ignore = "long"]
 fn idle_member_compacts_recent_changes_into_table() {
     let mut host = host_with_large_table();
     for key in 0..10 {

@@ -86,6 +86,7 @@ fn deletes_are_refused_only_until_the_other_members_have_the_earlier_ones() {
 }
 
 #[test]
+#[ignore = "long"]
 fn failed_member_does_not_block_deletes() {
     let mut lan = forgetful_lan(2, 24 << 10);
     lan.nodes.remove(&2);

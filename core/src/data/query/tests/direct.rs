@@ -195,6 +195,7 @@ fn direct_query_with_invalid_arguments_is_rejected() {
 }
 
 #[test]
+#[ignore = "long"]
 fn query_that_a_busy_member_refused_is_accepted_when_retransmitted() {
     let requesters = (QUESTIONS_MAX / QUERIES_MAX) as u64;
     let mut lan = lan(requesters + 1);

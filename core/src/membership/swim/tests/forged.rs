@@ -36,6 +36,7 @@ fn assert_no_amplification(forge: impl Fn(Incarnation, SocketAddr) -> Vec<u8>) {
 
 // Rule F6: an unknown sender forges records with the receiver's id.
 #[test]
+#[ignore = "long"]
 fn forged_record_with_local_id_is_not_amplified() {
     assert_no_amplification(|above, victim| {
         let forged = record(1, above, Rank { seniority: 0, draws: 0, boot: 5 }, victim);

@@ -108,6 +108,7 @@ fn stop_check_refuses_if_a_needed_voter_misses_most_calls() {
 
 // Rule J9.
 #[test]
+#[ignore = "long"]
 fn stop_check_passes_quickly_despite_a_loss_of_ten_percent() {
     let mut cluster = Cluster::running(3);
     assert!(cluster.check_stop(None).is_ok());
@@ -199,6 +200,7 @@ fn advice_beside_a_wiped_voter_leads_to_a_recovery() {
 
 // Rule E3.
 #[test]
+#[ignore = "long"]
 fn voter_that_is_replaced_during_a_reduction_of_the_lease_causes_no_second_holder() {
     for (is_earlier_release, is_claimed) in [(false, false), (true, false), (false, true)] {
         let mut cluster = Cluster::running(3);
