@@ -30,9 +30,9 @@ use crate::wire::{Kind, describe};
 /// The profile `long` has no debug assertions, and checks after every event.
 const CHECK_INTERVAL: u64 = if cfg!(debug_assertions) { 17 } else { 1 };
 
-/// The same for a node whose member maps or broadcast cache have at least `LARGE_NODE_ENTRIES` entries.
-const LARGE_NODE_CHECK_INTERVAL: u64 = 500;
-const LARGE_NODE_ENTRIES: usize = 1_000;
+/// The same for a node whose member maps have at least `LARGE_STORE_ENTRIES` entries.
+const LARGE_STORE_CHECK_INTERVAL: u64 = 500;
+const LARGE_STORE_ENTRIES: usize = 1_000;
 
 /// How the test network assigns each process its initial address.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -108,8 +108,8 @@ pub(crate) struct Lan {
     event_count: u64,
 }
 
-fn is_large(node: &Node) -> bool {
-    node.store().usage().entries.max(node.usage().cached) >= LARGE_NODE_ENTRIES
+fn has_large_store(node: &Node) -> bool {
+    node.store().usage().entries >= LARGE_STORE_ENTRIES
 }
 
 pub(crate) fn addr(id: u64) -> SocketAddr {
@@ -259,8 +259,8 @@ impl Lan {
         let actions = node.handle(event, self.now);
         self.event_count += 1;
 
-        let is_check_due = if is_large(node) {
-            self.event_count.is_multiple_of(LARGE_NODE_CHECK_INTERVAL)
+        let is_check_due = if has_large_store(node) {
+            self.event_count.is_multiple_of(LARGE_STORE_CHECK_INTERVAL)
         } else {
             is_command || self.event_count.is_multiple_of(CHECK_INTERVAL)
         };
@@ -430,7 +430,7 @@ impl Lan {
 
         // Tests that poll a condition make many short runs, which the sample already covers.
         if self.event_count - events_before >= CHECK_INTERVAL {
-            for node in self.nodes.values().filter(|node| !is_large(node)) {
+            for node in self.nodes.values().filter(|node| !has_large_store(node)) {
                 node.check();
             }
         }
