@@ -178,6 +178,8 @@ struct Side {
 struct Numbers {
     tree: Tree,
     tops: BTreeMap<NodeId, u64>,
+    /// Items below this id are never accepted, like the maps of departed members.
+    accepted_from: u64,
 }
 
 impl Table for Numbers {
@@ -197,6 +199,10 @@ impl Table for Numbers {
 
 impl Numbers {
     fn merge(&mut self, id: NodeId, top: u64) {
+        if id.0 < self.accepted_from {
+            return;
+        }
+
         let held = self.tops.entry(id).or_insert(0);
         *held = top.max(*held);
         self.tree.set(id, Some(hash64(&[id.0.to_le_bytes(), held.to_le_bytes()].concat())));
@@ -297,6 +303,27 @@ fn tables_converge_even_if_all_items_differ() {
         // An exchange moves at most 64 KiB of items each way, 40 bytes each.
         assert!(count <= 10, "{count} exchanges of tables whose items are {layout}");
     }
+}
+
+// Rule B9.
+#[test]
+fn lasting_differences_do_not_starve_other_items() {
+    let shared = 10_000..10_400;
+    let mut one = Side::new(1);
+    let mut two = Side::new(2);
+    for id in (0..u64::from(Config::lan("test").membership.tombstones_max)).chain(shared.clone()) {
+        one.numbers.merge(NodeId(id), 2);
+    }
+    two.numbers.accepted_from = shared.start;
+    for id in shared.clone() {
+        two.numbers.merge(NodeId(id), 1);
+    }
+
+    let has_all = (1..100).any(|count| {
+        exchange(&mut two, &mut one, Time::from_secs(count));
+        shared.clone().all(|id| two.numbers.tops[&NodeId(id)] == 2)
+    });
+    assert!(has_all);
 }
 
 proptest! {
