@@ -103,8 +103,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CK10"],
         patches: &[(
             "core/src/data/store/hand_over.rs",
-            "version == 0 || peers.may_publish().is_err();",
-            "true;",
+            "(*owner == self.me || is_relied_on) &&",
+            "false && is_relied_on &&",
         )],
         by: By::SmallSweep,
     },

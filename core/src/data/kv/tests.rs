@@ -38,7 +38,7 @@ fn config() -> Config {
 /// Returns a cluster whose members have completed the initial sync.
 fn lan(n: u64) -> Lan {
     let mut lan = Lan::with(n, &config());
-    lan.run(10_000);
+    lan.run(if n == 1 { 13_000 } else { 10_000 });
     assert!(lan.nodes.values().all(|node| node.kv().is_complete()));
     lan
 }

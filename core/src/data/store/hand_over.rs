@@ -1,8 +1,10 @@
 //! The handover of the local map before a leave (rule D15).
 //!
 //! Members ignore the writes of a member that has left. So the member first sends its last writes to all, and
-//! tells one peer its version until that peer reports the same.
+//! tells one peer its version until that peer reports the same. That peer may leave too, and then hands over
+//! the maps that it has confirmed together with its own.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
@@ -10,42 +12,62 @@ use serde::{Deserialize, Serialize};
 use super::{Store, Timer};
 use crate::api::action::Notice;
 use crate::base::backoff::Backoff;
+use crate::base::id::NodeId;
 use crate::membership::swim::Peers;
 use crate::transport::context::Ctx;
-use crate::transport::reconcile::MAP_VERSIONS;
-use crate::wire::{Frontiers, MapVersion, Want};
+use crate::transport::reconcile::{MAP_VERSIONS, Peer};
+use crate::wire::{Frontiers, MapVersion, Reconcile, Want};
+
+/// A confirmed map joins a handover that starts within this many probe intervals. By then, anti-entropy has
+/// spread it.
+const CONFIRMATION_PERIODS: u32 = 10;
+
+/// The offer of this many maps fits the minimum MTU.
+const MAPS_PER_OFFER: usize = 16;
 
 /// The progress of a handover.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct HandOver {
-    /// The version that a peer must report. Later versions only delete expired values.
-    version: u64,
-    is_confirmed: bool,
+    /// The version of each map that a peer must report.
+    unconfirmed: BTreeMap<NodeId, u64>,
     attempts: u8,
+}
+
+impl HandOver {
+    pub(super) fn forget(&mut self, owner: NodeId) {
+        self.unconfirmed.remove(&owner);
+    }
 }
 
 impl Store {
     /// Starts the handover. Returns whether the leave must wait for it.
     pub(crate) fn hand_over(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) -> bool {
-        let version = self.maps.get(&self.me).map_or(0, |replica| replica.map.version);
-        let is_confirmed = version == 0 || peers.may_publish().is_err();
-        self.hand_over = Some(HandOver { version, is_confirmed, attempts: 0 });
+        let retention = cx.config.membership.probe_interval * CONFIRMATION_PERIODS;
+        let mut unconfirmed = BTreeMap::new();
 
-        self.offer_local_map(peers, cx);
+        for (owner, replica) in &self.maps {
+            let is_relied_on = replica.confirmed_at.is_some_and(|at| cx.now.since(at) < retention);
+            if (*owner == self.me || is_relied_on) && replica.map.version > 0 && peers.may_publish().is_ok() {
+                unconfirmed.insert(*owner, replica.map.version);
+            }
+        }
+
+        self.hand_over = Some(HandOver { unconfirmed, attempts: 0 });
+        self.offer_maps(peers, cx);
         !self.has_handed_over()
     }
 
-    /// Tells a random peer the version of the local map, which makes it fetch what it lacks, and asks for the
-    /// version of its replica.
-    pub(super) fn offer_local_map(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let Some(hand_over) = self.hand_over.as_mut().filter(|hand_over| !hand_over.is_confirmed) else {
+    /// Offers the unconfirmed maps to a random peer, and schedules the next attempt.
+    pub(super) fn offer_maps(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let map_versions = self.unconfirmed_versions(peers);
+        let Some(hand_over) = self.hand_over.as_mut().filter(|hand_over| !hand_over.unconfirmed.is_empty())
+        else {
             return;
         };
         let peer = peers.random_peer(&mut self.rng, |id| peers.has_data(id));
-        let (Some(peer), Some(replica)) = (peer, self.maps.get(&self.me)) else {
-            // Nobody reads the map.
-            hand_over.is_confirmed = true;
-            return;
+        let Some(peer) = peer.filter(|_| !map_versions.is_empty()) else {
+            // Nobody reads the maps.
+            return hand_over.unconfirmed.clear();
         };
 
         let settings = &cx.config.membership;
@@ -58,21 +80,71 @@ impl Store {
             return;
         }
 
-        let mut map_version = Vec::new();
-        replica.map.map_version(self.me).put(&mut map_version);
-        let credit = settings.reconcile_credit;
+        // A leaving peer takes the offer for a confirmation, so this member must hand over no less than it offers.
+        hand_over.unconfirmed = map_versions.iter().map(|offer| (offer.owner, offer.version)).collect();
+        for map_versions in map_versions.chunks(MAPS_PER_OFFER) {
+            self.send_offer(map_versions, peer, cx);
+        }
+    }
 
-        let mut datagram = cx.short_datagram(peer.addr, peer.id);
-        datagram.push(&Frontiers::of(&map_version).into());
-        datagram.push(&Want::of(MAP_VERSIONS, credit, &self.me.0.to_le_bytes()).into());
+    /// Returns the versions of the unconfirmed maps, except those that peers no longer accept (rule D2).
+    fn unconfirmed_versions(&self, peers: Peers<'_>) -> Vec<MapVersion> {
+        let owners = self.hand_over.iter().flat_map(|hand_over| hand_over.unconfirmed.keys());
+        let versions = owners.filter_map(|owner| Some(self.maps.get(owner)?.map.map_version(*owner)));
+        versions.filter(|version| self.epoch_of(version.owner, peers) == Some(version.epoch)).collect()
+    }
+
+    /// Tells a peer these versions, which makes it fetch what it lacks, and asks for the versions of its replicas.
+    fn send_offer(&self, map_versions: &[MapVersion], to: Peer, cx: &mut Ctx<'_>) {
+        // The sender's own id marks the request as a handover.
+        let mut wanted = self.me.0.to_le_bytes().to_vec();
+        let mut offered = Vec::new();
+        for map_version in map_versions {
+            map_version.put(&mut offered);
+            if map_version.owner != self.me {
+                wanted.extend(map_version.owner.0.to_le_bytes());
+            }
+        }
+
+        let credit = cx.config.membership.reconcile_credit;
+        let mut datagram = cx.short_datagram(to.addr, to.id);
+        datagram.push(&Frontiers::of(&offered).into());
+        datagram.push(&Want::of(MAP_VERSIONS, credit, &wanted).into());
         datagram.send();
     }
 
-    /// Handles the version that a peer reports for its replica of the local map.
-    pub(super) fn on_handed_over(&mut self, map_version: MapVersion) {
-        if let Some(hand_over) = &mut self.hand_over {
-            hand_over.is_confirmed |=
-                map_version.epoch == self.local.epoch && map_version.version >= hand_over.version;
+    /// Takes on the maps that a message asks about, if it belongs to a handover. Returns whether it does.
+    pub(super) fn take_over_maps(&mut self, from: NodeId, message: &Reconcile<'_>, cx: &Ctx<'_>) -> bool {
+        let Reconcile::Want(want) = message else { return false };
+        if !want.ids().any(|id| id == from) {
+            return false;
+        }
+
+        for owner in want.ids() {
+            let Some(replica) = self.maps.get_mut(&owner).filter(|replica| replica.map.version > 0) else {
+                continue;
+            };
+
+            replica.confirmed_at = Some(cx.now);
+            if let Some(hand_over) = &mut self.hand_over {
+                hand_over.unconfirmed.insert(owner, replica.map.version);
+                self.deadlines.arm_by(
+                    Timer::HandOver,
+                    cx.now + cx.config.membership.reconcile_interval / 8,
+                    cx.now,
+                );
+            }
+        }
+        true
+    }
+
+    /// Checks a map off if a peer reports the version that the handover requires.
+    pub(super) fn on_handed_over(&mut self, MapVersion { owner, epoch, version, .. }: MapVersion) {
+        let Some(hand_over) = &mut self.hand_over else { return };
+        let has_same_epoch = self.maps.get(&owner).is_some_and(|replica| replica.map.epoch == epoch);
+
+        if has_same_epoch && hand_over.unconfirmed.get(&owner).is_some_and(|required| version >= *required) {
+            hand_over.forget(owner);
         }
     }
 
@@ -81,13 +153,13 @@ impl Store {
     }
 
     pub(crate) fn has_handed_over(&self) -> bool {
-        self.hand_over.is_none_or(|hand_over| hand_over.is_confirmed)
+        self.hand_over.as_ref().is_none_or(|hand_over| hand_over.unconfirmed.is_empty())
     }
 
     /// Stops waiting for a confirmation, because the leave is announced now.
     pub(crate) fn close_hand_over(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         // A leave without any time has no handover, and sends only as many writes as the pace allows.
-        let is_lost = self.hand_over.map_or(self.local.unsent, |hand_over| !hand_over.is_confirmed);
+        let is_lost = if self.is_handing_over() { !self.has_handed_over() } else { self.local.unsent };
         if is_lost && peers.data_receivers().next().is_some() {
             cx.out.notify(Notice::MapNotHandedOver);
         }

@@ -23,8 +23,22 @@ impl Store {
     }
 
     /// Handles an anti-entropy message about map versions.
-    pub(crate) fn on_reconcile(&mut self, from: Peer, message: &Reconcile<'_>, cx: &mut Ctx<'_>) {
-        if !self.on_description(message, cx) {
+    ///
+    /// Any version that this member reports can confirm a handover. While it is leaving, it therefore responds only
+    /// to the handovers that it `may_confirm`.
+    pub(crate) fn on_reconcile(
+        &mut self,
+        from: Peer,
+        message: &Reconcile<'_>,
+        may_confirm: bool,
+        cx: &mut Ctx<'_>,
+    ) {
+        if self.on_description(message, cx) {
+            return;
+        }
+
+        let is_confirmation = may_confirm && self.take_over_maps(from.id, message, cx);
+        if is_confirmation || !self.is_handing_over() {
             self.comparison.on_message(&self.maps, from, message, cx);
         }
     }
@@ -54,8 +68,8 @@ impl Store {
         cx: &mut Ctx<'_>,
     ) {
         let MapVersion { owner, epoch, version, sum } = map_version;
+        self.on_handed_over(map_version);
         if owner == self.me {
-            self.on_handed_over(map_version);
             return self.on_local_map_version(map_version, peers, cx);
         }
 

@@ -32,6 +32,8 @@ pub(super) struct Replica {
     /// The time at which the map is dropped unless it is replaced. Set only if a previous process of the
     /// owner wrote the map.
     pub(super) stale_until: Option<Time>,
+    /// When this member last confirmed the map to a member that may be leaving (rule D15).
+    pub(super) confirmed_at: Option<Time>,
     /// An epoch of the map, and the boot number of the process that used that epoch.
     writer: Option<(u64, u64)>,
 }
@@ -89,7 +91,14 @@ pub(super) enum ApplyResult {
 
 impl Replica {
     pub(super) const fn new(map: Map) -> Self {
-        Self { map, incoming: None, buffered: VecDeque::new(), stale_until: None, writer: None }
+        Self {
+            map,
+            incoming: None,
+            buffered: VecDeque::new(),
+            stale_until: None,
+            confirmed_at: None,
+            writer: None,
+        }
     }
 
     /// Records the owner's latest process as the map's writer, if it has the map's epoch. `process` is its

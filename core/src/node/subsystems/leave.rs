@@ -260,7 +260,7 @@ impl Subsystems {
             }
             Stage::DrainingShards => upper.shards.are_drained(),
             Stage::ReleasingLocks => upper.locks().are_released(),
-            Stage::HandingOverData => upper.kv.has_handed_over() && upper.store.has_handed_over(),
+            Stage::HandingOverData => upper.has_handed_over(),
             Stage::FinishingRequests => {
                 upper.registers.has_wound_down(cx.now) && upper.requests.has_wound_down()
             }

@@ -360,6 +360,7 @@ fn data_fields(notice: &Notice<'_>, context: &LogContext<impl Fn(NodeId) -> Memb
         }
         Notice::KvReturned { key } => json!({ "key": key }),
         Notice::KvNotHandedOver { keys } => json!({ "keys": keys }),
+        Notice::KvSyncTimedOut { source } => json!({ "source": context.name(*source) }),
         Notice::KvForgetful { after } => json!({ "after_s": after.as_secs() }),
         _ => return None,
     })

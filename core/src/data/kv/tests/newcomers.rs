@@ -1,6 +1,7 @@
 //! New members that reach each other before they reach the cluster (rule D12).
 
 use super::*;
+use crate::base::id::NodeId;
 
 /// Starts new members with all addresses as seeds, and returns whether one was ever ready without the key.
 fn is_ready_without_key(config: &Config, newcomers: u64, outage_millis: u64, loss_percent: usize) -> bool {
@@ -71,4 +72,53 @@ fn newcomers_that_a_full_cluster_refuses_wait_for_its_keys() {
     lan.run(15_000);
     assert!(lan.nodes[&5].kv().is_complete());
     assert_eq!(lan.nodes[&5].kv().get("limit"), Some(&b"chosen"[..]));
+}
+
+/// Returns a cluster of two with a key, and starts a newcomer whose seed is the first member.
+fn lan_with_newcomer() -> Lan {
+    let mut lan = lan(2);
+    lan.kv(1, [Write::put("limit", "chosen")]);
+    lan.run(3_000);
+    lan.start(boot(3, SECOND), &config());
+    lan
+}
+
+fn has_timed_out(lan: &Lan) -> bool {
+    lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::KvSyncTimedOut { .. }))
+}
+
+// Rule D12.
+#[test]
+fn sync_does_not_time_out_while_its_seed_is_live() {
+    let mut lan = lan_with_newcomer();
+
+    // The newcomer still learns from others that its seed is live, but gets nothing that shows who is synced.
+    lan.run(4);
+    lan.broken.push((2, 3));
+    lan.dropped_from.extend([Kind::Compare, Kind::Publish, Kind::Ping].map(|kind| (1, kind)));
+    lan.run(30_000);
+    assert!(!lan.nodes[&3].kv().is_complete());
+
+    lan.dropped_from.clear();
+    lan.run(3_000);
+    assert!(lan.nodes[&3].kv().is_complete() && lan.all_have("limit", Some("chosen")));
+    assert!(!has_timed_out(&lan));
+}
+
+// Rule D12.
+#[test]
+fn sync_times_out_with_a_warning_if_its_sources_are_reachable_only_indirectly() {
+    let mut lan = lan(1);
+    lan.kv(1, [Write::put("limit", "chosen")]);
+    lan.dropped_kinds.push(Kind::Publish);
+    for id in [2, 3] {
+        lan.start(boot(id, SECOND), &config());
+    }
+    lan.run(2_000);
+
+    lan.set_broken_links([(1, 3)]);
+    lan.run(40_000);
+    assert!(!lan.nodes[&2].kv().is_complete(), "its source is directly reachable");
+    assert!(lan.nodes[&3].kv().is_complete());
+    assert!(lan.notices.contains(&(3, Notice::KvSyncTimedOut { source: NodeId(1) })));
 }

@@ -150,6 +150,61 @@ fn leave_reports_a_map_that_nobody_has_confirmed() {
     assert!(lan.notices.contains(&(5, Notice::MapNotHandedOver)));
 }
 
+/// Lets two of three members write and leave, while the third receives nothing for a moment.
+fn leave_together(order: [u64; 2], pause_millis: u64) -> Lan {
+    let mut config = config();
+    config.store.keep_left = true;
+    let mut lan = Lan::with(3, &config);
+    lan.run(10_000);
+
+    lan.inbound_blocked.push(1);
+    for id in order {
+        lan.put(id, "count", "7");
+        lan.command(id, Command::Leave { within: Duration::from_secs(5) });
+        lan.run(pause_millis);
+    }
+    lan.run(200);
+    lan.inbound_blocked.clear();
+    lan.run(6_000);
+    lan
+}
+
+// Rule D15.
+#[test]
+fn members_that_leave_together_hand_both_maps_to_the_one_that_stays() {
+    for (order, pause_millis) in [([2, 3], 0), ([2, 3], 60), ([3, 2], 60)] {
+        let lan = leave_together(order, pause_millis);
+
+        for owner in order {
+            assert_eq!(lan.text(1, owner, "count").as_deref(), Some("7"), "{order:?}, {pause_millis} ms");
+            assert!(!lan.notices.contains(&(owner, Notice::MapNotHandedOver)));
+        }
+    }
+}
+
+// Rule D15.
+#[test]
+fn whole_cluster_leaves_without_waiting_for_the_timeout() {
+    for has_keys in [false, true] {
+        let mut lan = synced_lan(&config());
+        if has_keys {
+            lan.command(1, Command::Kv([Write::put("k", "v")].into()));
+        }
+        // The members with the greatest ids have no map to hand over, but must still confirm the others.
+        for id in 1..=3 {
+            lan.put(id, "count", "7");
+        }
+        lan.run(3_000);
+
+        for id in 1..=5 {
+            lan.command(id, Command::Leave { within: Duration::from_secs(10) });
+        }
+        lan.run(3_000);
+        assert_eq!(lan.departures.len(), 5, "with keys: {has_keys}");
+        assert!(lan.notices.iter().all(|(_, notice)| *notice != Notice::MapNotHandedOver));
+    }
+}
+
 #[test]
 fn only_changes_to_values_without_a_ttl_rewrite_the_file() {
     let mut lan = lan(1);

@@ -104,6 +104,7 @@ fn classify(notice: &Notice<'_>) -> Classification {
         Notice::StoreChanged => ("changed", Store, DEBUG),
         Notice::KvChanged => ("kv-changed", Store, DEBUG),
         Notice::KvReturned { .. } => ("kv-returned", Store, WARN),
+        Notice::KvSyncTimedOut { .. } => ("kv-sync-timeout", Store, WARN),
         Notice::MapNotHandedOver => ("map-left", Store, WARN),
         Notice::KvNotHandedOver { .. } => ("kv-left", Store, WARN),
         Notice::KvForgetful { .. } => ("kv-forgetful", Store, WARN),

@@ -87,6 +87,7 @@ fn subject(notice: &Notice<'_>) -> (Option<NodeId>, Option<SocketAddr>) {
         | Notice::NameHeld { addr, .. }
         | Notice::NameTaken { addr, .. } => (None, Some(*addr)),
         Notice::Joined { via: id }
+        | Notice::KvSyncTimedOut { source: id }
         | Notice::NotReachedBy { id }
         | Notice::ConfigMismatch { id, .. }
         | Notice::AdmissionAsked { id }
@@ -376,8 +377,14 @@ fn data_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<St
              delete it again",
             quoted(key)
         ),
+        Notice::KvSyncTimedOut { source } => format!(
+            "initial KV sync timed out before {} had sent all keys; this member may lack keys although it is \
+             ready; check the direct link to that member, and `store.quota_bytes`",
+            label(*source)
+        ),
         Notice::MapNotHandedOver => {
-            "no other member has confirmed the last writes to this member's map; readers may keep an earlier version"
+            "no other member has confirmed the last writes to this member's map, or to one that it has taken \
+             over; readers may keep an earlier version"
                 .to_owned()
         }
         Notice::KvNotHandedOver { keys } => format!(
