@@ -4,6 +4,7 @@ extern crate alloc;
 
 mod allocations;
 mod broadcast;
+mod catch_up;
 mod checkpoints;
 mod cluster;
 mod costs;

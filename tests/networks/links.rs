@@ -1,8 +1,9 @@
 //! Carries datagrams through the bottlenecks, the outage, the loss and the delay of a network.
 
-use crate::network::{Bottleneck, Discipline, Network, Place, SENDER};
+use core::ops::Range;
+
 use crate::random::Random;
-use crate::run::LOAD_START;
+use crate::topology::{Bottleneck, Discipline, Place, SENDER, Topology};
 
 /// One direction of a member's link.
 #[derive(Clone, Copy, Default)]
@@ -40,7 +41,7 @@ struct Path {
 }
 
 pub(crate) struct Links<'a> {
-    network: &'a Network,
+    topology: &'a Topology,
     random: Random,
     pub(crate) uplinks: Vec<Link>,
     pub(crate) downlinks: Vec<Link>,
@@ -48,41 +49,42 @@ pub(crate) struct Links<'a> {
     /// Whether the bottlenecks apply. They do not while the cluster forms.
     pub(crate) is_limited: bool,
     pub(crate) has_changed_route: bool,
+    /// When the last member's link drops everything.
+    pub(crate) outage: Range<f64>,
 }
 
 impl<'a> Links<'a> {
-    pub(crate) fn new(network: &'a Network) -> Self {
-        let members = network.members();
+    pub(crate) fn new(topology: &'a Topology, seed: u64) -> Self {
+        let members = topology.members();
         Self {
-            network,
-            random: Random::new(!network.seed),
+            topology,
+            random: Random::new(!seed),
             uplinks: vec![Link::default(); members],
             downlinks: vec![Link::default(); members],
             paths: vec![Path::default(); members * members],
             is_limited: false,
             has_changed_route: false,
+            outage: 0.0..0.0,
         }
     }
 
     fn bottleneck_of(&self, member: usize) -> Option<Bottleneck> {
         let has_member = |bottleneck: &Bottleneck| match bottleneck.place {
             Place::Sender => member == SENDER,
-            Place::LastMember => member == self.network.last(),
+            Place::LastMember => member == self.topology.last(),
             Place::AllMembers => true,
         };
-        self.network.bottleneck.filter(has_member).filter(|_| self.is_limited)
+        self.topology.bottleneck.filter(has_member).filter(|_| self.is_limited)
     }
 
     fn uplink_of(&self, member: usize) -> Option<Bottleneck> {
         let bottleneck = self.bottleneck_of(member)?;
-        let rate = self.network.uplink_rate.filter(|_| member == self.network.last());
+        let rate = self.topology.uplink_rate.filter(|_| member == self.topology.last());
         Some(Bottleneck { rate: rate.unwrap_or(bottleneck.rate), ..bottleneck })
     }
 
     fn is_down(&self, member: usize, now: f64) -> bool {
-        let is_in_outage =
-            self.network.outage.as_ref().is_some_and(|outage| outage.contains(&(now - LOAD_START)));
-        is_in_outage && member == self.network.last()
+        self.outage.contains(&now) && member == self.topology.last()
     }
 
     /// Returns when a datagram reaches the receiver's link, or `None` if it is lost before.
@@ -95,11 +97,11 @@ impl<'a> Links<'a> {
             Some(bottleneck) => self.uplinks[from].pass(bottleneck, bytes, now)?,
             None => now,
         };
-        let mut arrival = departure + self.network.round_trip(from, to, self.has_changed_route) / 2.0;
+        let mut arrival = departure + self.topology.round_trip(from, to, self.has_changed_route) / 2.0;
 
-        let noise = self.network.noise;
-        let path = &mut self.paths[from * self.network.members() + to];
-        let is_noisy = noise.is_everywhere || [from, to].contains(&self.network.last());
+        let noise = self.topology.noise;
+        let path = &mut self.paths[from * self.topology.members() + to];
+        let is_noisy = noise.is_everywhere || [from, to].contains(&self.topology.last());
         if is_noisy {
             // The Gilbert model: bursts have a geometric length, and together make up the loss rate.
             let start = noise.loss / (1.0 - noise.loss) / noise.burst;

@@ -2,6 +2,7 @@
 
 mod age;
 mod broadcast;
+mod catch_up;
 mod election;
 mod fixes;
 mod identity;
@@ -267,6 +268,7 @@ fn main() -> ExitCode {
         MUTANTS,
         age::MUTANTS,
         broadcast::MUTANTS,
+        catch_up::MUTANTS,
         election::MUTANTS,
         fixes::MUTANTS,
         identity::MUTANTS,

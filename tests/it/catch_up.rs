@@ -1,0 +1,37 @@
+//! A fixed sample of the generated networks on which members must catch up at real sizes (`tests/networks`).
+//!
+//! Each test fails with a mutant of `tests/mutants/src/catch_up.rs`.
+
+use std::process::Command;
+
+fn assert_catches_up(load: &str, seeds: &[u64]) {
+    for seed in seeds {
+        let mut benchmark = Command::new(env!("CARGO_BIN_EXE_networks"));
+        benchmark.args([&format!("{seed}..{}", seed + 1), "--catch-up", load]);
+
+        let output = benchmark.output().expect("the benchmark starts");
+        let text = [output.stdout, output.stderr].concat();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&text));
+    }
+}
+
+// Rule B9.
+#[test]
+#[ignore = "deep"]
+fn member_that_misses_a_bulk_delete_converges() {
+    assert_catches_up("deletes", &[0, 3, 4]);
+}
+
+// Rule D10.
+#[test]
+#[ignore = "deep"]
+fn tables_become_equal_after_a_deleted_key_is_written_again() {
+    assert_catches_up("deletes", &[10]);
+}
+
+// Rule D12.
+#[test]
+#[ignore = "deep"]
+fn simultaneous_joiners_are_ready_only_with_all_keys() {
+    assert_catches_up("joiners", &[5, 1_007, 1_039]);
+}

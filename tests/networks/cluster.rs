@@ -1,0 +1,251 @@
+//! Runs real nodes on a topology in virtual time. Times are in seconds.
+
+use core::net::SocketAddr;
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+
+use bruit_core::{
+    Action, Answer, Boot, Command, Config, Event, Node, NodeId, Notice, Outbox, Rejected, Slot, Time,
+};
+
+use crate::links::Links;
+use crate::topology::Topology;
+
+/// The size of the IPv4 and UDP headers.
+const HEADER_BYTES: f64 = 28.0;
+const FIRST_PORT: u16 = 7_000;
+
+/// What a load must handle.
+pub(crate) enum Output {
+    /// The time of a [submission](Cluster::schedule_submission) has come.
+    Submission,
+    Notice(Notice<'static>),
+}
+
+enum Input {
+    Tick,
+    Submission,
+    Command(Box<Command>),
+    Stored(Slot, u64),
+    /// A datagram reaches the member's link.
+    Arrive(usize, Vec<u8>),
+    Receive(usize, Vec<u8>),
+}
+
+struct Member {
+    node: Node,
+    is_stopped: bool,
+    wake: Option<Time>,
+    disk: Vec<(Slot, Vec<u8>)>,
+}
+
+pub(crate) struct Cluster<'a> {
+    pub(crate) links: Links<'a>,
+    /// Whether the members' writes reach a disk, and are confirmed.
+    pub(crate) has_disks: bool,
+    /// The bytes that all members have sent.
+    pub(crate) sent_bytes: f64,
+    seed: u64,
+    config: Config,
+    members: Vec<Member>,
+    /// The inputs by time and serial number, each with its member.
+    agenda: BTreeMap<(Time, u64), (usize, Input)>,
+    serial: u64,
+    now: Time,
+    outbox: Outbox,
+    outputs: VecDeque<(usize, Output)>,
+}
+
+pub(crate) fn addr(member: usize) -> SocketAddr {
+    SocketAddr::from(([10, 0, 0, 1], FIRST_PORT + u16::try_from(member).expect("the cluster is small")))
+}
+
+pub(crate) const fn id(member: usize) -> NodeId {
+    NodeId(member as u64 + 1)
+}
+
+fn time(seconds: f64) -> Time {
+    Time::ZERO + Duration::from_secs_f64(seconds)
+}
+
+/// Returns the preset that suits the round trips, without further changes.
+pub(crate) fn preset(topology: &Topology) -> Config {
+    if topology.is_wan() { Config::wan("networks") } else { Config::lan("networks") }
+}
+
+fn boot(member: usize, cluster_seed: u64, now: Time) -> Boot {
+    let mut seed = [0; 32];
+    seed[..8].copy_from_slice(&cluster_seed.to_le_bytes());
+    seed[8..16].copy_from_slice(&id(member).0.to_le_bytes());
+    seed[16..24].copy_from_slice(&now.as_nanos().to_le_bytes());
+    Boot::new(id(member), format!("m{member}"), addr(member), 1 + now.as_nanos(), seed)
+}
+
+impl<'a> Cluster<'a> {
+    /// Creates the nodes. None of them has joined yet.
+    pub(crate) fn new(topology: &'a Topology, config: Config, seed: u64) -> Self {
+        let new_member = |member| Member {
+            node: Node::new(boot(member, seed, Time::ZERO), config.clone(), Time::ZERO)
+                .expect("the settings are valid"),
+            is_stopped: false,
+            wake: None,
+            disk: Vec::new(),
+        };
+
+        Self {
+            links: Links::new(topology, seed),
+            has_disks: false,
+            sent_bytes: 0.0,
+            seed,
+            members: (0..topology.members()).map(new_member).collect(),
+            config,
+            agenda: BTreeMap::new(),
+            serial: 0,
+            now: Time::ZERO,
+            outbox: Outbox::new(),
+            outputs: VecDeque::new(),
+        }
+    }
+
+    pub(crate) fn node(&self, member: usize) -> &Node {
+        &self.members[member].node
+    }
+
+    pub(crate) const fn time(&self) -> Time {
+        self.now
+    }
+
+    pub(crate) fn now(&self) -> f64 {
+        self.now.since(Time::ZERO).as_secs_f64()
+    }
+
+    pub(crate) fn is_ready(&self, member: usize) -> bool {
+        self.node(member).readiness(self.now).is_ready()
+    }
+
+    /// Stops a process after it has saved its data.
+    pub(crate) fn stop(&mut self, member: usize) {
+        self.command(member, Command::PersistBeforeStop).expect("a node can always stop");
+        self.members[member].is_stopped = true;
+    }
+
+    /// Replaces a member's process with one that has read its disk, and has not joined yet.
+    pub(crate) fn restart(&mut self, member: usize) {
+        let mut boot = boot(member, self.seed, self.now);
+        let member = &mut self.members[member];
+        boot.restore(|slot| member.disk.iter().find(|(of, _)| *of == slot).map(|(_, bytes)| bytes.clone()));
+
+        member.node = Node::new(boot, self.config.clone(), self.now).expect("the disk is intact");
+        member.is_stopped = false;
+        member.wake = None;
+    }
+
+    pub(crate) fn command(&mut self, member: usize, command: Command) -> Result<Answer, Rejected> {
+        self.handle(member, Event::Command(command)).expect("each command has a result")
+    }
+
+    /// Schedules a command whose result does not matter.
+    pub(crate) fn schedule_command(&mut self, at: f64, member: usize, command: Command) {
+        self.schedule(time(at), member, Input::Command(Box::new(command)));
+    }
+
+    /// Submits a command after the inputs that are due now.
+    pub(crate) fn queue_command(&mut self, member: usize, command: Command) {
+        self.schedule(self.now, member, Input::Command(Box::new(command)));
+    }
+
+    pub(crate) fn schedule_submission(&mut self, at: f64, member: usize) {
+        self.schedule(time(at), member, Input::Submission);
+    }
+
+    fn schedule(&mut self, at: Time, member: usize, input: Input) {
+        self.serial += 1;
+        self.agenda.insert((at.max(self.now), self.serial), (member, input));
+    }
+
+    /// Runs until the next output, and returns it with its member. Returns `None` at the time `end`.
+    pub(crate) fn next(&mut self, end: f64) -> Option<(usize, Output)> {
+        let end = time(end);
+        while self.outputs.is_empty() {
+            let Some(next) = self.agenda.first_entry().filter(|next| next.key().0 < end) else {
+                self.now = self.now.max(end);
+                return None;
+            };
+
+            let ((now, _), (member, input)) = next.remove_entry();
+            self.now = now;
+            if !self.members[member].is_stopped {
+                self.on_input(member, input);
+            }
+        }
+        self.outputs.pop_front()
+    }
+
+    /// Runs for some time, and discards the outputs.
+    pub(crate) fn run_for(&mut self, duration: f64) {
+        let end = self.now() + duration;
+        while self.next(end).is_some() {}
+    }
+
+    fn on_input(&mut self, member: usize, input: Input) {
+        let event = match input {
+            Input::Tick if self.members[member].wake.take_if(|wake| *wake == self.now).is_none() => return,
+            Input::Tick => Event::Tick,
+            Input::Submission => return self.outputs.push_back((member, Output::Submission)),
+            Input::Command(command) => Event::Command(*command),
+            Input::Stored(slot, serial) => Event::Stored { slot, serial },
+            Input::Arrive(from, bytes) => {
+                let size = bytes.len() as f64 + HEADER_BYTES;
+                if let Some(at) = self.links.receive(member, size, self.now()) {
+                    self.schedule(time(at), member, Input::Receive(from, bytes));
+                }
+                return;
+            }
+            Input::Receive(from, ref bytes) => Event::Datagram { from: addr(from), bytes },
+        };
+        self.handle(member, event);
+    }
+
+    /// Passes an event to a node, and performs its actions. Returns the result of a command.
+    fn handle(&mut self, member: usize, event: Event<'_>) -> Option<Result<Answer, Rejected>> {
+        let mut outbox = core::mem::take(&mut self.outbox);
+        outbox.clear();
+        self.members[member].node.handle_into(event, self.now, &mut outbox);
+
+        let mut result = None;
+        for action in outbox.iter() {
+            match action {
+                Action::Send { to, bytes } => self.send(member, to, bytes.into_owned()),
+                Action::Answer(answer) => result = Some(answer),
+                Action::Notify(notice) => {
+                    self.outputs.push_back((member, Output::Notice(notice.into_owned())))
+                }
+                Action::Store { slot, serial, bytes } if self.has_disks => {
+                    let disk = &mut self.members[member].disk;
+                    disk.retain(|(of, _)| *of != slot);
+                    disk.push((slot, bytes.into_owned()));
+                    self.schedule(self.now, member, Input::Stored(slot, serial));
+                }
+                Action::Store { .. } | Action::Reseed | Action::WakeAt(_) => {}
+            }
+        }
+        self.outbox = outbox;
+
+        let Member { node, wake, .. } = &mut self.members[member];
+        let next = node.next_wake().map(|at| at.max(self.now + Duration::from_micros(1)));
+        if let Some(at) = next.filter(|at| wake.is_none_or(|wake| *at < wake)) {
+            *wake = Some(at);
+            self.schedule(at, member, Input::Tick);
+        }
+        result
+    }
+
+    fn send(&mut self, from: usize, to: SocketAddr, bytes: Vec<u8>) {
+        let to = usize::from(to.port() - FIRST_PORT);
+        let size = bytes.len() as f64 + HEADER_BYTES;
+        self.sent_bytes += size;
+        if let Some(at) = self.links.send(from, to, size, self.now()) {
+            self.schedule(time(at), to, Input::Arrive(from, bytes));
+        }
+    }
+}
