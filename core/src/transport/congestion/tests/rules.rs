@@ -156,9 +156,17 @@ fn level_delay_drains_the_window_and_then_counts_as_a_longer_route() {
 }
 
 #[test]
-fn longer_route_is_recognised_despite_jitter() {
+fn first_round_trip_after_an_outage_replaces_the_minimum() {
     let mut sender = Sender::warm();
     sender.path.on_unreachable(sender.now);
+
+    sender.round(2, 0, 230);
+    assert!(sender.path.unloaded_round_trip() >= Some(ms(230)));
+}
+
+#[test]
+fn longer_route_is_recognised_despite_jitter() {
+    let mut sender = Sender::warm();
 
     // The sender fills too little of its window to divide it by three, so only the time can end the plateau.
     for round_trip in [230, 230, 230, 230, 230, 230, 195].into_iter().cycle().take(35) {
