@@ -135,7 +135,7 @@ impl Broadcast {
     /// Whether a response to this member has been queued for so long that a new request from it may be a
     /// retry. Before that, a request is for new data: the next part of a map, or another map (rule C17).
     pub(crate) fn is_repair_overdue(&self, to: NodeId, cx: &Ctx<'_>) -> bool {
-        self.queue.repair_delay(to, cx.now) > cx.config.broadcast.request_timeout / 2
+        self.queue.is_repair_overdue(to, cx)
     }
 
     /// Returns the member whose store entries are still arriving. Another request would fetch them again.

@@ -5,6 +5,7 @@ mod floods;
 mod limits;
 mod polls;
 mod receipts;
+mod responses;
 mod rounds;
 mod snapshots;
 mod store_payloads;

@@ -1,7 +1,7 @@
-//! Repeats the fragments of relayed payloads that a receipt shows to be lost (rule C16).
+//! Repeats the fragments of relayed payloads and repairs that a receipt shows to be lost (rule C16).
 //!
 //! A payload is useless until all its fragments arrive. The relay would need a timeout, an offer and a request
-//! to find the missing ones.
+//! to find the missing ones, and the repair a timeout and another request.
 
 use alloc::collections::VecDeque;
 
@@ -13,12 +13,12 @@ use crate::base::limits::FRAGMENT_BYTES;
 use crate::base::time::Time;
 use crate::data::broadcast::log::cache::Cache;
 use crate::transport::congestion::Path;
-use crate::wire::{ForwardTask, Message};
+use crate::wire::Message;
 
 /// A fragment that was lost this often is left to the relay, which can give up or choose another route.
 const LOSSES_MAX: u8 = 3;
 
-/// Some fragments of the transmission with this number.
+/// Some fragments of the transmission with this number, or 0 for a repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Part {
     pub(super) number: u64,
@@ -64,7 +64,7 @@ impl Repeats {
 
         part.fragments.fragment_mask &= !rest.fragment_mask;
         if part.fragments.fragment_mask != 0
-            && matches!(rest.task, ForwardTask::Relay { .. })
+            && rest.is_relayed_or_requested()
             && cache.get(rest.handle).is_some_and(|cached| cached.len() > FRAGMENT_BYTES)
         {
             self.in_flight.push_back((path.next_record(), part));

@@ -89,7 +89,11 @@ impl Transmission {
     /// the relay tracks them itself. Nor do repairs, which could wait indefinitely for an unresponsive
     /// member.
     const fn keeps_pending(&self) -> bool {
-        !matches!(self.task, ForwardTask::Relay { .. } | ForwardTask::Keep { age: u32::MAX })
+        !self.is_relayed_or_requested()
+    }
+
+    pub(super) const fn is_relayed_or_requested(&self) -> bool {
+        matches!(self.task, ForwardTask::Relay { .. } | ForwardTask::Keep { age: u32::MAX })
     }
 
     pub(super) fn pin(&self, cache: &mut Cache) {

@@ -100,7 +100,7 @@ impl Members {
     pub(in crate::membership::swim) const fn uses_link_flags(&self, config: &Config) -> bool {
         config.membership.probation_returns > 0
             && !config.membership.flap_half_life.is_zero()
-            && self.local.capabilities.contains(Capability::NEWEST)
+            && self.local.capabilities.contains(Capability::AppDatagrams)
     }
 
     /// Returns whether a member's flag is in force. The member may be this node.

@@ -1,0 +1,53 @@
+//! Repair responses with fragmented messages (rules C7, C8 and C16).
+
+use super::*;
+use crate::wire::Capability;
+
+/// Lets member 2 miss 100 messages of two fragments, and runs until the first response begins.
+fn lan_at_first_response(earlier_release: Option<u64>) -> Lan {
+    let config = config(BroadcastConfig::relay());
+    let mut lan = Lan::with(2, &config);
+    if let Some(id) = earlier_release {
+        let node = Node::new(boot(id, 2), config, lan.now).expect("a valid node");
+        lan.nodes.insert(id, node.without_capabilities_since(Capability::LongResponses));
+        lan.command(id, Command::Join { seeds: vec![addr(1), addr(2)] });
+    }
+    lan.run(5_000);
+
+    lan.dropped_kinds.extend([Kind::Publish, Kind::Request]);
+    for number in 0..100 {
+        lan.send_text(1, &format!("{number:2000}"));
+    }
+    lan.run(15_000);
+    lan.dropped_kinds.clear();
+
+    while lan.nodes[&1].stats().broadcasts_served == 0 {
+        lan.run(1);
+    }
+    lan
+}
+
+// Rule C8.
+#[test]
+fn response_is_limited_by_bytes_unless_a_member_runs_an_earlier_release() {
+    let served = |earlier_release| lan_at_first_response(earlier_release).nodes[&1].stats().broadcasts_served;
+    assert_eq!([None, Some(1), Some(2)].map(|release| served(release) >= 24), [true, false, false]);
+}
+
+// Rule C16.
+#[test]
+fn lost_fragment_of_a_response_is_repeated_without_a_request() {
+    let mut lan = lan_at_first_response(None);
+    lan.dropped_kinds.push(Kind::Request);
+
+    // The response begins with the oldest message.
+    let is_fragment = |bytes: &[u8]| bytes.len() > 1_000;
+    while !lan.in_flight.values().any(|(_, _, bytes)| is_fragment(bytes)) {
+        lan.run(1);
+    }
+    let first = lan.in_flight.iter().find(|(_, (_, _, bytes))| is_fragment(bytes)).map(|(key, _)| *key);
+    lan.in_flight.remove(&first.expect("a fragment is in flight"));
+
+    lan.run(2_000);
+    assert!(lan.delivered(2).iter().any(|text| text.trim() == "0"));
+}
