@@ -148,6 +148,13 @@ impl Broadcast {
             return self.reject(from.id, task, cx);
         }
 
+        if let Payload::Broadcast(id) = id
+            && self.log.is_too_far_ahead(id, cx)
+        {
+            self.repair.on_rejected(id, cx.config.broadcast.order);
+            return self.reject(from.id, task, cx);
+        }
+
         if let ForwardTask::Relay { tag, .. } = task {
             let fragment_mask = self.log.reassembly.missing(id).unwrap_or(u128::MAX);
             self.queue.acknowledge(from.id, tag, Progress::Want { pieces: fragment_mask }, cx.now);
@@ -193,7 +200,7 @@ impl Broadcast {
             }
             InsertResult::Full => {
                 if let Payload::Broadcast(id) = id {
-                    self.repair.on_rejected(id);
+                    self.repair.on_rejected(id, cx.config.broadcast.order);
                 }
                 self.reject(from.id, task, cx);
             }

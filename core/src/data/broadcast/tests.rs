@@ -3,6 +3,7 @@
 mod evictions;
 mod floods;
 mod limits;
+mod overflow;
 mod polls;
 mod receipts;
 mod responses;

@@ -46,8 +46,8 @@ pub(super) fn delegate(ring: &Ring, part: &Part, id: Payload, bcx: &BroadcastCtx
     let mixed = series.wrapping_mul(MULTIPLIER);
     let random = (mixed ^ mixed >> 32).wrapping_mul(MULTIPLIER);
 
-    let is_eligible =
-        |id| bcx.peers.is_responsive(id) && !bcx.links.is_silent(id) && !bcx.links.is_lagging(id, bcx.cx.now);
+    let is_behind = |id| bcx.links.is_lagging(id, bcx.cx.now) || bcx.links.is_full(id);
+    let is_eligible = |id| bcx.peers.is_responsive(id) && !bcx.links.is_silent(id) && !is_behind(id);
     let can_relay = |id| bcx.peers.has_data(id);
     ring.delegate(part, random, can_relay, |id| is_eligible(id) && bcx.peers.intermediary_for(id).is_none())
 }
@@ -63,6 +63,7 @@ pub(super) fn add_child(
     task.open += 1;
     task.on_time += 1;
     task.parts += 1;
+    child.is_offer |= task.id.is_broadcast() && bcx.links.is_full(child.to);
 
     loop {
         let tag = u32::try_from(bcx.rng.next_u64() >> 32).expect("32 bits fit in a u32");

@@ -30,6 +30,8 @@ pub(in crate::data::broadcast) struct Links {
     links: ByMember<Link>,
     /// The members that failed to acknowledge and have sent nothing since.
     silent: BTreeSet<NodeId>,
+    /// The members that have rejected the last broadcast.
+    full: BTreeSet<NodeId>,
     responses: ResponseLimit,
     /// No member is lagging after this time, which saves lookups.
     lagging_until: Time,
@@ -107,7 +109,21 @@ impl Links {
 
     /// Returns the members that have link statistics.
     pub(in crate::data::broadcast) fn members(&self) -> impl Iterator<Item = NodeId> {
-        self.links.iter().map(|(id, _)| id).chain(self.silent.iter().copied())
+        self.links.iter().map(|(id, _)| id).chain(self.silent.iter().chain(&self.full).copied())
+    }
+
+    /// Records whether a member has rejected a broadcast. Until it takes one, it is only offered the next ones,
+    /// because its link is needed for the repair (rule C5).
+    pub(in crate::data::broadcast) fn set_full(&mut self, id: NodeId, is_full: bool) {
+        if is_full {
+            self.full.insert(id);
+        } else if !self.full.is_empty() {
+            self.full.remove(&id);
+        }
+    }
+
+    pub(in crate::data::broadcast) fn is_full(&self, id: NodeId) -> bool {
+        !self.full.is_empty() && self.full.contains(&id)
     }
 
     /// Marks a member as unresponsive (rule C11).
@@ -144,6 +160,7 @@ impl Links {
     pub(in crate::data::broadcast) fn forget(&mut self, id: NodeId) {
         self.links.remove(id);
         self.silent.remove(&id);
+        self.full.remove(&id);
     }
 }
 
