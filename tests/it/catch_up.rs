@@ -7,7 +7,7 @@ use std::process::Command;
 fn assert_catches_up(load: &str, seeds: &[u64]) {
     for seed in seeds {
         let mut benchmark = Command::new(env!("CARGO_BIN_EXE_networks"));
-        benchmark.args([&format!("{seed}..{}", seed + 1), "--catch-up", load]);
+        benchmark.args([&format!("{seed}..{}", seed + 1), "--catch-up", load, "--strict"]);
 
         let output = benchmark.output().expect("the benchmark starts");
         let text = [output.stdout, output.stderr].concat();
@@ -19,7 +19,7 @@ fn assert_catches_up(load: &str, seeds: &[u64]) {
 #[test]
 #[ignore = "deep"]
 fn member_that_misses_a_bulk_delete_converges() {
-    assert_catches_up("deletes", &[0, 3, 4]);
+    assert_catches_up("deletes", &[0, 3, 4, 1_296]);
 }
 
 // Rule D10.
@@ -34,4 +34,32 @@ fn tables_become_equal_after_a_deleted_key_is_written_again() {
 #[ignore = "deep"]
 fn simultaneous_joiners_are_ready_only_with_all_keys() {
     assert_catches_up("joiners", &[5, 1_007, 1_039]);
+}
+
+// Rule C1.
+#[test]
+#[ignore = "deep"]
+fn ordered_members_follow_the_stream_again_after_a_loss() {
+    assert_catches_up("stream", &[4, 15, 247]);
+}
+
+// Rule C8.
+#[test]
+#[ignore = "deep"]
+fn repair_of_long_messages_outruns_their_eviction() {
+    assert_catches_up("stream", &[220, 239]);
+}
+
+// Rule C16.
+#[test]
+#[ignore = "deep"]
+fn failover_to_a_longer_route_loses_no_cached_message() {
+    assert_catches_up("stream", &[844, 2_618]);
+}
+
+// Rule C13.
+#[test]
+#[ignore = "deep"]
+fn slow_members_do_not_delay_the_healthy_ones() {
+    assert_catches_up("stream", &[271, 378]);
 }

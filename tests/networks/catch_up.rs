@@ -1,23 +1,26 @@
 //! Loads of real sizes, with default settings, after which a member must catch up.
 //!
-//! Unlike the targets for the goodput, the conditions of these loads must hold on every network.
+//! Unlike the targets for the goodput, the conditions of these loads must hold on every network. Some loads also
+//! have targets, which only the networks of a fixed sample must meet.
 
 mod deletes;
 mod joiners;
+mod stream;
 
 use core::fmt;
 use core::ops::Range;
 
-use bruit_core::{Command, Rejected, Write};
+use bruit_core::{Command, Config, Rejected, Write};
 
-use crate::cluster::{Cluster, addr, preset};
+use crate::cluster::{Cluster, addr};
 use crate::random::Random;
 use crate::topology::{SENDER, Topology};
 
 /// Runs one network. The first seed selects the network, and the second the random numbers of its members.
 pub(crate) type Load = fn(u64, u64) -> Outcome;
 
-pub(crate) const LOADS: [(&str, Load); 2] = [("deletes", deletes::run), ("joiners", joiners::run)];
+pub(crate) const LOADS: [(&str, Load); 3] =
+    [("deletes", deletes::run), ("joiners", joiners::run), ("stream", stream::run)];
 
 const ROUND_TRIP_MAX: f64 = 0.3;
 /// From 256 kbit/s to 100 Mbit/s.
@@ -57,7 +60,9 @@ pub(crate) struct Outcome {
     /// What the links would need.
     ideal: Cost,
     actual: Cost,
+    /// The conditions and the targets that the run has missed.
     pub(crate) misses: Vec<String>,
+    pub(crate) shortfalls: Vec<String>,
 }
 
 impl Outcome {
@@ -67,6 +72,7 @@ impl Outcome {
             ideal,
             actual: Cost::default(),
             misses: Vec::new(),
+            shortfalls: Vec::new(),
         }
     }
 
@@ -76,14 +82,27 @@ impl Outcome {
             self.misses.push(miss());
         }
     }
+
+    /// Records a shortfall unless the target is met.
+    fn aim_for(&mut self, target: bool, shortfall: impl FnOnce() -> String) {
+        if !target {
+            self.shortfalls.push(shortfall());
+        }
+    }
 }
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { description, ideal, actual, misses } = self;
+        let Self { description, ideal, actual, misses, shortfalls } = self;
         write!(f, "{:6.1} s of {:5.1}", actual.seconds, ideal.seconds)?;
         write!(f, "  {:6.1} MB of {:5.1}  {description}", actual.bytes / 1e6, ideal.bytes / 1e6)?;
-        if misses.is_empty() { Ok(()) } else { write!(f, "\n        MISS: {}", misses.join("; ")) }
+
+        for (label, texts) in [("MISS", misses), ("below target", shortfalls)] {
+            if !texts.is_empty() {
+                write!(f, "\n        {label}: {}", texts.join("; "))?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -109,9 +128,9 @@ fn transfer_rate(topology: &Topology, window: f64) -> f64 {
     link_rate.min(window / round_trip) * (1.0 - topology.noise.loss)
 }
 
-/// Starts the first `members` with the default settings, and waits until they are ready. No bottleneck applies yet.
-fn form_cluster(topology: &Topology, members: usize, seed: u64) -> Cluster<'_> {
-    let mut cluster = Cluster::new(topology, preset(topology), seed);
+/// Starts the first `members`, and waits until they are ready. No bottleneck applies yet.
+fn form_cluster(topology: &Topology, members: usize, config: Config, seed: u64) -> Cluster<'_> {
+    let mut cluster = Cluster::new(topology, config, seed);
     cluster.has_disks = true;
     for member in 0..members {
         join(&mut cluster, member, 0..SEEDS);

@@ -14,6 +14,8 @@ use crate::topology::Topology;
 /// The size of the IPv4 and UDP headers.
 const HEADER_BYTES: f64 = 28.0;
 const FIRST_PORT: u16 = 7_000;
+/// The datagrams that the socket of a slow process holds.
+const SOCKET_DATAGRAMS: f64 = 256.0;
 
 /// What a load must handle.
 pub(crate) enum Output {
@@ -37,6 +39,10 @@ struct Member {
     is_stopped: bool,
     wake: Option<Time>,
     disk: Vec<(Slot, Vec<u8>)>,
+    /// The time that the process takes for each datagram, and when it has handled those that have arrived.
+    datagram_cost: f64,
+    busy_until: f64,
+    received_bytes: f64,
 }
 
 pub(crate) struct Cluster<'a> {
@@ -90,6 +96,9 @@ impl<'a> Cluster<'a> {
             is_stopped: false,
             wake: None,
             disk: Vec::new(),
+            datagram_cost: 0.0,
+            busy_until: 0.0,
+            received_bytes: 0.0,
         };
 
         Self {
@@ -117,6 +126,15 @@ impl<'a> Cluster<'a> {
 
     pub(crate) fn now(&self) -> f64 {
         self.now.since(Time::ZERO).as_secs_f64()
+    }
+
+    /// Returns the bytes that have passed a member's link towards it.
+    pub(crate) fn received_bytes(&self, member: usize) -> f64 {
+        self.members[member].received_bytes
+    }
+
+    pub(crate) fn set_datagram_cost(&mut self, member: usize, seconds: f64) {
+        self.members[member].datagram_cost = seconds;
     }
 
     pub(crate) fn is_ready(&self, member: usize) -> bool {
@@ -194,16 +212,27 @@ impl<'a> Cluster<'a> {
             Input::Submission => return self.outputs.push_back((member, Output::Submission)),
             Input::Command(command) => Event::Command(*command),
             Input::Stored(slot, serial) => Event::Stored { slot, serial },
-            Input::Arrive(from, bytes) => {
-                let size = bytes.len() as f64 + HEADER_BYTES;
-                if let Some(at) = self.links.receive(member, size, self.now()) {
-                    self.schedule(time(at), member, Input::Receive(from, bytes));
-                }
-                return;
-            }
+            Input::Arrive(from, bytes) => return self.on_arrival(member, from, bytes),
             Input::Receive(from, ref bytes) => Event::Datagram { from: addr(from), bytes },
         };
         self.handle(member, event);
+    }
+
+    /// Carries a datagram through the receiver's link and socket.
+    fn on_arrival(&mut self, to: usize, from: usize, bytes: Vec<u8>) {
+        let size = bytes.len() as f64 + HEADER_BYTES;
+        let Some(mut at) = self.links.receive(to, size, self.now()) else { return };
+        let member = &mut self.members[to];
+        member.received_bytes += size;
+
+        if member.datagram_cost > 0.0 {
+            if member.busy_until > at + member.datagram_cost * SOCKET_DATAGRAMS {
+                return;
+            }
+            at = at.max(member.busy_until) + member.datagram_cost;
+            member.busy_until = at;
+        }
+        self.schedule(time(at), to, Input::Receive(from, bytes));
     }
 
     /// Passes an event to a node, and performs its actions. Returns the result of a command.

@@ -22,15 +22,16 @@ use network::{Network, Size};
 use verdict::{STARVED_BELOW, Verdict};
 
 const USAGE: &str = "\
-Usage: networks FIRST..END [--light] [--all] [--catch-up LOAD,...] [--member-seed N]
+Usage: networks FIRST..END [--light] [--all] [--catch-up LOAD,...] [--strict] [--member-seed N]
 
 Runs the networks of the seeds from FIRST up to, but excluding, END. Fails if more than 5 % of them miss a
 target, or if one collapses.
 
   --light              generate only small networks with light loads, for an unoptimised build
   --all                print every network, instead of the misses and the worst ones
-  --catch-up LOAD,...  run these loads of real sizes instead, and fail at any miss. The loads are deletes and
-                       joiners, or all
+  --catch-up LOAD,...  run these loads of real sizes instead, and fail at any miss. The loads are deletes,
+                       joiners and stream, or all
+  --strict             with --catch-up, also fail if a network is below a target
   --member-seed N      keep each network, but give its members and links other random numbers";
 
 /// The number of networks in each list of worst results.
@@ -41,6 +42,7 @@ struct Options {
     size: Size,
     prints_all: bool,
     catch_up: Vec<(&'static str, catch_up::Load)>,
+    is_strict: bool,
     member_seed: u64,
 }
 
@@ -49,13 +51,20 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Option<Options> {
     let (first, end) = range.split_once("..")?;
     let seeds = first.parse().ok()?..end.parse().ok()?;
 
-    let mut options =
-        Options { seeds, size: Size::Full, prints_all: false, catch_up: Vec::new(), member_seed: 0 };
+    let mut options = Options {
+        seeds,
+        size: Size::Full,
+        prints_all: false,
+        catch_up: Vec::new(),
+        is_strict: false,
+        member_seed: 0,
+    };
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
             "--light" => options.size = Size::Light,
             "--all" => options.prints_all = true,
             "--catch-up" => options.catch_up = parse_loads(&arguments.next()?)?,
+            "--strict" => options.is_strict = true,
             "--member-seed" => options.member_seed = arguments.next()?.parse().ok()?,
             _ => return None,
         }
@@ -88,19 +97,21 @@ fn main() -> ExitCode {
 
 fn test_catch_up(options: &Options) -> ExitCode {
     let mut missed = 0;
+    let mut below_target = 0;
     for seed in options.seeds.clone() {
         for (name, run) in &options.catch_up {
             let outcome = run(seed, options.member_seed(seed));
-            if options.prints_all || !outcome.misses.is_empty() {
+            if options.prints_all || !outcome.misses.is_empty() || !outcome.shortfalls.is_empty() {
                 println!("{seed:>6}  {name:9}  {outcome}");
             }
             missed += usize::from(!outcome.misses.is_empty());
+            below_target += usize::from(!outcome.shortfalls.is_empty());
         }
     }
 
     let count = options.seeds.clone().count() * options.catch_up.len();
-    println!("\n{count} networks: {missed} missed a condition");
-    ExitCode::from(u8::from(missed > 0))
+    println!("\n{count} networks: {missed} missed a condition, {below_target} are below a target");
+    ExitCode::from(u8::from(missed > 0 || options.is_strict && below_target > 0))
 }
 
 fn measure_goodput(options: &Options) -> ExitCode {

@@ -4,7 +4,7 @@ use core::fmt;
 use core::ops::Range;
 
 use crate::random::Random;
-use crate::topology::{Bottleneck, COPY_BYTES, FAN_OUT, Place, Topology};
+use crate::topology::{COPY_BYTES, Place, Topology};
 
 pub(crate) const PAYLOAD_BYTES: usize = 1_000;
 /// The bytes per second that a member sends or receives for probes and anti-entropy, under load.
@@ -110,17 +110,8 @@ impl Network {
     }
 
     /// Returns how many copies of each message cross the busiest bottleneck.
-    pub(crate) fn copies(&self) -> f64 {
-        match self.topology.bottleneck {
-            Some(Bottleneck { place: Place::Sender | Place::AllMembers, .. }) if self.load.is_for_all() => {
-                (self.topology.members() - 1).min(FAN_OUT) as f64
-            }
-            // A delegate forwards the message to the rest of its part.
-            Some(_) if self.load.is_for_all() => {
-                ((self.topology.members() - 1).div_ceil(FAN_OUT) - 1).max(1) as f64
-            }
-            Some(_) | None => 1.0,
-        }
+    fn copies(&self) -> f64 {
+        if self.load.is_for_all() { self.topology.copies() } else { 1.0 }
     }
 
     /// Returns the messages per second that the bottleneck can carry.

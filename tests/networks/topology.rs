@@ -10,7 +10,7 @@ pub(crate) const SENDER: usize = 0;
 /// The bytes of one copy of a payload of 1,000 bytes on a link, including all headers and markers.
 pub(crate) const COPY_BYTES: f64 = 1_160.0;
 /// The number of members to which the relay sends directly.
-pub(crate) const FAN_OUT: usize = 12;
+const FAN_OUT: usize = 12;
 /// From this round trip on, the members use the preset `wan`.
 const WAN_ROUND_TRIP: f64 = 0.1;
 
@@ -117,6 +117,16 @@ impl Topology {
     /// Returns the number of links that a message crosses at most.
     pub(crate) const fn hops(&self) -> usize {
         if self.members() > FAN_OUT + 1 { 2 } else { 1 }
+    }
+
+    /// Returns how many copies of a message to all members cross the busiest bottleneck.
+    pub(crate) fn copies(&self) -> f64 {
+        match self.bottleneck.map(|bottleneck| bottleneck.place) {
+            Some(Place::Sender | Place::AllMembers) => (self.members() - 1).min(FAN_OUT) as f64,
+            // A delegate forwards the message to the rest of its part.
+            Some(Place::LastMember) => ((self.members() - 1).div_ceil(FAN_OUT) - 1).max(1) as f64,
+            None => 1.0,
+        }
     }
 
     /// Returns the slowest round trip that a message to this member can meet.

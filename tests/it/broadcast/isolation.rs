@@ -1,11 +1,11 @@
-//! Check CB9: paused, lossy or slow members reduce the timely deliveries at healthy members by at most 10%.
-//! This is the main claim of pbcast.
+//! Check CB9: paused, lossy, distant or slow members reduce the timely deliveries at healthy members by at most
+//! 10%. This is the main claim of pbcast.
 
 use core::time::Duration;
 
-use bruit_core::{BroadcastConfig, MessageId, Time};
+use bruit_core::{Broadcast, BroadcastConfig, MessageId, Time};
 use bruit_sim::checks::Checks;
-use bruit_sim::{Index, Link, Loss, NetworkConfig, PairLink, Violation};
+use bruit_sim::{Delay, Index, Link, Loss, NetworkConfig, PairLink, Violation};
 
 use super::group::{BroadcastCluster, config_with, presets};
 use crate::support::{Checked, ROUND_TRIP, link, millis, secs};
@@ -19,7 +19,7 @@ enum Fault {
     None,
     Paused,
     Lossy,
-    Slow,
+    Distant,
 }
 
 /// A delivery is timely if it takes at most this long.
@@ -43,7 +43,7 @@ fn deliveries(broadcast: BroadcastConfig, fault: Fault) -> Result<usize, Violati
             group.lan.sim.pause(Index(index))?;
         }
     }
-    if matches!(fault, Fault::Lossy | Fault::Slow) {
+    if matches!(fault, Fault::Lossy | Fault::Distant) {
         group.lan.sim.set_network(faulty_network(fault))?;
     }
 
@@ -70,7 +70,7 @@ fn deliveries(broadcast: BroadcastConfig, fault: Fault) -> Result<usize, Violati
 
 fn faulty_network(fault: Fault) -> NetworkConfig {
     let bad = match fault {
-        Fault::Slow => Link { pair_offset: secs(2), ..link() },
+        Fault::Distant => Link { pair_offset: secs(2), ..link() },
         _ => Link { loss: Loss::Independent { ppm: 800_000 }, ..link() },
     };
 
@@ -87,9 +87,57 @@ fn faulty_members_do_not_delay_healthy_members() -> Checked {
     for (name, broadcast) in presets() {
         let baseline = deliveries(broadcast.clone(), Fault::None)?;
         assert!(baseline >= 250 * HEALTHY_MEMBERS as usize * 9 / 10, "{name}: {baseline} without trouble");
-        for fault in [Fault::Paused, Fault::Lossy, Fault::Slow] {
+        for fault in [Fault::Paused, Fault::Lossy, Fault::Distant] {
             let timely = deliveries(broadcast.clone(), fault)?;
             assert!(timely * 10 >= baseline * 9, "{name}: {timely} of {baseline} with a quarter {fault:?}");
+        }
+    }
+    Ok(())
+}
+
+/// Returns the share of 100 messages of 7 kB a second that the worst healthy member receives in time, in percent.
+/// The last quarter of the members takes 2 ms for each input, and cannot keep up.
+fn timely_percent_beside_slow_members(seed: u64, broadcast: BroadcastConfig) -> Result<usize, Violation> {
+    const MESSAGES: usize = 1_000;
+
+    let config = config_with(broadcast);
+    let checks = Checks::new(&config, ROUND_TRIP, 0).only(&["CB1", "CB2", "CB3", "CB7"]);
+    let mut group = BroadcastCluster::with_checks(seed, 16, &config, checks)?;
+    group.lan.sim.set_network(NetworkConfig::uniform(Link::with_delay(Delay::Constant(millis(1) / 2))))?;
+    for slow in 12..16 {
+        group.lan.sim.set_event_cost(Index(slow), millis(2))?;
+    }
+
+    // A rejected message counts as offered.
+    let mut sent = Vec::new();
+    for _ in 0..MESSAGES {
+        let result = group.submit(0, Broadcast::new("t", vec![0; 7_000]))?;
+        sent.extend(result.map(|id| (group.lan.sim.now(), id)));
+        group.lan.sim.run_for(millis(10))?;
+    }
+    group.lan.sim.run_for(DEADLINE)?;
+
+    let timely = |index| {
+        let is_timely = |(at, id): &&(Time, MessageId)| {
+            group
+                .deliveries
+                .times(index, *id)
+                .first()
+                .is_some_and(|delivered| delivered.since(*at) <= DEADLINE)
+        };
+        sent.iter().filter(is_timely).count()
+    };
+    Ok((1..12).map(timely).min().unwrap_or(0) * 100 / MESSAGES)
+}
+
+// Rule C13.
+#[test]
+#[ignore = "deep"]
+fn members_that_are_slow_to_process_do_not_delay_healthy_members() -> Checked {
+    for broadcast in [BroadcastConfig::relay(), BroadcastConfig::bimodal()] {
+        for seed in 1..=3 {
+            let percent = timely_percent_beside_slow_members(seed, broadcast.clone())?;
+            assert!(percent >= 90, "seed {seed}: {percent} % with {:?}", broadcast.first);
         }
     }
     Ok(())

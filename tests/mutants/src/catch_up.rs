@@ -33,4 +33,44 @@ pub(super) const MUTANTS: &[Mutant] = &[
         )],
         by: By::Scenario("catch_up::simultaneous_joiners_are_ready_only_with_all_keys"),
     },
+    Mutant {
+        name: "each-gap-gets-a-whole-wait",
+        checks: &["C1"],
+        patches: &[(
+            "core/src/data/broadcast/repair.rs",
+            "schedule.overflow = Overflow::Rejected;",
+            "schedule.overflow = Overflow::None;",
+        )],
+        by: By::Scenario("catch_up::ordered_members_follow_the_stream_again_after_a_loss"),
+    },
+    Mutant {
+        name: "a-response-has-twelve-long-messages",
+        checks: &["C8"],
+        patches: &[(
+            "core/src/data/broadcast/repair/serve.rs",
+            "Self { fragments: 256, ..Self::SHORT }",
+            "Self::SHORT",
+        )],
+        by: By::Scenario("catch_up::repair_of_long_messages_outruns_their_eviction"),
+    },
+    Mutant {
+        name: "the-minimum-round-trip-outlasts-an-outage",
+        checks: &["C16"],
+        patches: &[(
+            "core/src/transport/congestion/window.rs",
+            "self.is_base_outdated = true;",
+            "self.is_base_outdated = false;",
+        )],
+        by: By::Scenario("catch_up::failover_to_a_longer_route_loses_no_cached_message"),
+    },
+    Mutant {
+        name: "a-third-is-always-one-of-the-delegates",
+        checks: &["C13"],
+        patches: &[(
+            "core/src/data/broadcast/relay/task.rs",
+            "if is_prompt { self.members.max(self.parts) } else { self.parts }",
+            "if is_prompt { self.parts } else { self.parts.min(self.members.max(self.parts)) }",
+        )],
+        by: By::Scenario("catch_up::slow_members_do_not_delay_the_healthy_ones"),
+    },
 ];

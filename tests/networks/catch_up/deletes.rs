@@ -8,7 +8,7 @@ use super::{
     CATCH_UP_TIME_MAX, Cost, Outcome, SEEDS, form_cluster, generate, generate_topology, have_equal_keys,
     join, measure_traffic, run_until, transfer_rate, write_all,
 };
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, preset};
 use crate::random::Random;
 use crate::topology::Topology;
 
@@ -60,7 +60,7 @@ pub(super) fn run(network_seed: u64, seed: u64) -> Outcome {
     let mut outcome = Outcome::new(&topology, &load, ideal);
     let members = 0..topology.members();
 
-    let cluster = &mut form_cluster(&topology, members.end, seed);
+    let cluster = &mut form_cluster(&topology, members.end, preset(&topology), seed);
     write_all(cluster, keys("gone", load.earlier).map(Write::delete));
     write_all(cluster, keys("old", load.missed).map(|key| Write::put(key, "x")));
     cluster.run_for(CATCH_UP_TIME_MAX);

@@ -9,7 +9,7 @@ use super::{
     CATCH_UP_TIME_MAX, Cost, Outcome, SEEDS, form_cluster, generate, generate_topology, have_equal_keys,
     join, run_until, transfer_rate, write_all,
 };
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, preset};
 use crate::random::Random;
 use crate::topology::{Place, Topology};
 
@@ -50,7 +50,7 @@ pub(super) fn run(network_seed: u64, seed: u64) -> Outcome {
     let mut outcome = Outcome::new(&topology, &load, ideal);
     let members = 0..topology.members();
 
-    let cluster = &mut form_cluster(&topology, SEEDS, seed);
+    let cluster = &mut form_cluster(&topology, SEEDS, preset(&topology), seed);
     write_all(cluster, (0..load.keys).map(|key| Write::put(format!("k{key}"), vec![1; load.value_bytes])));
     let is_filled =
         run_until(cluster, CATCH_UP_TIME_MAX, |cluster| have_equal_keys(cluster, 0..SEEDS, load.keys));

@@ -49,7 +49,7 @@ pub(crate) const NAMES: [(&str, &str); 8] = [
     ),
     (
         "perturbed",
-        "a quarter of the members paused: throughput of the healthy ones, compared with a blocking \
+        "a quarter of the members paused or slow: throughput of the healthy ones, compared with a blocking \
          sender",
     ),
     ("broadcast", "latency, hops, bytes and redundancy of a broadcast, compared with the goals"),

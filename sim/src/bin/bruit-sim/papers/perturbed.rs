@@ -3,10 +3,12 @@
 //! compares the throughput at the healthy members with that of a blocking sender, which waits for all
 //! acknowledgements as virtual synchrony does.
 //!
-//! A paused process runs no timers, and its inbox fills like a socket buffer. Messages are 1 kB, because the
-//! paper's 7 kB would need seven fragments. There is no multicast group, so the first phase of `bimodal()`
+//! A paused process runs no timers, and its inbox fills like a socket buffer. Messages are 1 kB here, and have
+//! the paper's 7 kB in [`timeliness`]. There is no multicast group, so the first phase of `bimodal()`
 //! uses unicast, and the send rate limit is lifted so that it is not the bottleneck. The blocking sender is a
 //! simple model: its window holds one second of messages, and running members acknowledge immediately.
+
+mod timeliness;
 
 use core::fmt::Write as _;
 use core::time::Duration;
@@ -159,10 +161,13 @@ pub(super) fn run(options: &Options) -> Report {
             throughput.variation
         }),
     ];
+    let (timeliness_table, timeliness) = timeliness::run(options);
     Report {
-        text: table(&sizes, seconds, &cells),
+        text: table(&sizes, seconds, &cells) + &timeliness_table,
         figure: Some(svg::figure(&panels)),
-        numbers: Some(serde_json::json!({ "paper": "perturbed", "seconds": seconds, "rows": numbers })),
+        numbers: Some(
+            serde_json::json!({ "paper": "perturbed", "seconds": seconds, "rows": numbers, "timeliness": timeliness }),
+        ),
     }
 }
 
