@@ -16,8 +16,8 @@
 //! # Source layout
 //!
 //! Files: `client` (one request), `leader` (requests at the leader), `table` (its queues), `counters` (its
-//! summary for the voters), `succession` (the end of its lease), `pacing` (when requests are sent), `leave`
-//! (locks during a leave), `read` (public views).
+//! summary for the voters), `succession` (the end of its lease), `pacing` and `renewals` (when requests are
+//! sent), `leave` (locks during a leave), `read` (public views).
 
 mod client;
 mod counters;
@@ -25,6 +25,7 @@ mod leader;
 mod leave;
 mod pacing;
 mod read;
+mod renewals;
 mod succession;
 mod table;
 #[cfg(test)]
@@ -438,21 +439,11 @@ impl Locks {
 
     /// Sends the requests that are due, batched with those that will be due soon.
     fn send_due(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let ttl_max = self.renewal_ttl_max(cx.config);
-        let next = |locks: &Self| {
-            locks
-                .requests
-                .values()
-                .map(|request| request.due(Urgency::Now, ttl_max))
-                .fold(Time::MAX, Time::min)
-        };
-        if next(self) <= cx.now {
-            let due =
-                self.requests.iter().filter(|(_, request)| request.due(Urgency::Soon, ttl_max) <= cx.now);
-            let names: Vec<String> = due.map(|(name, _)| name.clone()).collect();
+        if self.next_due(cx) <= cx.now {
+            let names = self.select_due(cx);
             self.send_paced(&names, peers, cx);
         }
-        self.deadlines.arm(Timer::Send, next(self), cx.now);
+        self.deadlines.arm(Timer::Send, self.next_due(cx), cx.now);
     }
 
     /// Sends the state of these requests to the leader without pacing, in as many datagrams as needed.

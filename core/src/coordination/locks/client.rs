@@ -161,6 +161,11 @@ impl LockRequest {
         }
     }
 
+    /// Whether the next [`entry`](Self::entry) renews a lock of the application.
+    pub(super) fn is_renewal(&self, now: Time) -> bool {
+        !self.is_internal && self.token(now).is_some()
+    }
+
     /// Notes the leader's request to yield the lock with this token. A delayed one may concern an earlier grant.
     pub(super) fn on_yield_request(&mut self, token: u64, now: Time) {
         if self.token(now) == Some(token) {

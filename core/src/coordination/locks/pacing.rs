@@ -46,6 +46,8 @@ pub(super) struct Pacer {
     shortest_ttl: Option<Duration>,
     /// How long the latest response took.
     pub(super) round_trip: Duration,
+    /// When the next datagram of renewals may leave, if the application holds many locks.
+    pub(super) next_turn: Time,
 }
 
 impl Pacer {
@@ -86,10 +88,13 @@ impl Pacer {
 }
 
 impl Locks {
+    pub(super) fn is_paced(&self) -> bool {
+        self.leader.is_some_and(|(id, _)| id != self.me) && !self.is_leaving()
+    }
+
     /// Sends the state of these requests to the leader, as soon as the pace allows.
     pub(super) fn send_paced(&mut self, names: &[impl AsRef<str>], peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let is_paced = self.leader.is_some_and(|(id, _)| id != self.me) && !self.is_leaving();
-        if !is_paced || self.can_accompany_renewal(names, cx) {
+        if !self.is_paced() || self.can_accompany_renewal(names, cx) {
             return self.send_now(names, peers, cx);
         }
 
@@ -99,7 +104,7 @@ impl Locks {
             self.deadlines.arm_by(Timer::Expire, request.deadline(), cx.now);
 
             // Renewals of the application's locks bypass the queue.
-            if !request.is_internal && request.token(cx.now).is_some() {
+            if request.is_renewal(cx.now) {
                 urgent.push(name);
             } else if !core::mem::replace(&mut request.is_queued, true) {
                 self.pacer.queues[usize::from(request.is_internal)].push_back(name.into());
@@ -124,7 +129,7 @@ impl Locks {
             if request.is_queued || batches.encoded.len() > 1 {
                 return false;
             }
-            has_renewal |= !request.is_internal && request.token(cx.now).is_some();
+            has_renewal |= request.is_renewal(cx.now);
         }
         has_renewal
     }

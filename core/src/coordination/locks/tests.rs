@@ -1,6 +1,7 @@
 //! Lock tests with a few nodes on a lossless network.
 
 mod model;
+mod renewals;
 mod restarts;
 mod succession;
 mod waits;
