@@ -241,6 +241,20 @@ impl<'a> Explainer<'a> {
         })
     }
 
+    /// Names the running voters whose copies of the registers are far behind.
+    pub(crate) fn register_lag(self, now: Time) -> Option<String> {
+        let View { registers, services } = self.registers;
+        let lagging = registers.lagging_voters(services, self.config, now);
+        let names: Vec<String> = lagging.into_iter().map(|id| self.name_of(id)).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "the copy on {} does not keep up with the writes, so requests would fail if they needed it; check \
+                 the link and the disk",
+                join_names(&names)
+            )
+        })
+    }
+
     fn explain_not_leader(self) -> String {
         if let Leadership::Following { leader, .. } = self.leadership() {
             return format!(

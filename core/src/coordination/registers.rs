@@ -308,6 +308,20 @@ impl Registers {
         }
     }
 
+    /// Returns the running voters whose copies are far behind, if this node leads (rule I6).
+    pub(crate) fn lagging_voters(&self, services: Services<'_>, config: &Config, now: Time) -> Vec<NodeId> {
+        let Some(rounds) = self.active.as_ref().and_then(|active| active.protocol.leader.rounds()) else {
+            return Vec::new();
+        };
+
+        let is_lagging = |id: &NodeId| {
+            services
+                .live_boot(*id)
+                .is_some_and(|boot| rounds.is_lagging(*id, boot, config.election.lease, now))
+        };
+        self.replica_set().into_iter().filter(is_lagging).collect()
+    }
+
     /// Returns the state for a change, and makes the next [`Self::step_if_due`] take a step.
     fn activate(&mut self) -> &mut ActiveState {
         let active = self.active.get_or_insert_with(|| {

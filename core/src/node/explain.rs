@@ -4,6 +4,7 @@ use alloc::string::String;
 
 use crate::api::error::Rejected;
 use crate::api::request::RequestId;
+use crate::base::time::Time;
 use crate::coordination::admin::AdminError;
 use crate::coordination::explain::Explainer;
 use crate::coordination::registers::{RegisterError, RegisterState};
@@ -80,6 +81,13 @@ impl Node {
     #[must_use]
     pub fn explain_register_histories(&self) -> Option<String> {
         self.explainer().histories()
+    }
+
+    /// Names the running voters whose copies of the registers are far behind, if there are any. Only the leader
+    /// knows them.
+    #[must_use]
+    pub fn explain_register_lag(&self, now: Time) -> Option<String> {
+        self.explainer().register_lag(now)
     }
 
     /// Returns a message that names the voters missing from a majority and suggests a remedy.

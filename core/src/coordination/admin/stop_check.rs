@@ -282,7 +282,10 @@ impl Services<'_> {
             (RegisterReplicas::Committed { replica_set, working, is_stalled: false }, None)
                 if replica_set.iter().all(is_voter) =>
             {
-                let behind = remaining.iter().find(|id| working.iter().all(|(other, _)| other != *id));
+                let lagging = registers.lagging_voters(services, cx.config, cx.now);
+                let is_behind =
+                    |id: &&NodeId| lagging.contains(id) || working.iter().all(|(other, _)| other != *id);
+                let behind = remaining.iter().find(is_behind);
                 behind.map_or(Ok(()), |id| Err(StopObstacle::CopyBehind(*id)))
             }
             (_, None) => Err(StopObstacle::RegistersUnsettled),

@@ -237,9 +237,11 @@ impl Replica {
             disk.append(&bytes, limits.tail_bytes);
         }
 
+        // A link that carries the writes transfers a snapshot before they add up to its size (rule I6).
+        let bytes_max = self.table.snapshot_bytes().clamp(limits.tail_bytes, limits.tail_bytes_max);
         self.tail_bytes += bytes.len();
         self.tail.push_back((entry.previous, bytes));
-        while self.tail_bytes > limits.tail_bytes
+        while self.tail_bytes > bytes_max
             && let Some((_, oldest)) = self.tail.pop_front()
         {
             self.tail_bytes -= oldest.len();
@@ -467,6 +469,6 @@ impl Replica {
 
         let tail_bytes: usize = self.tail.iter().map(|(_, entry)| entry.len()).sum();
         assert_eq!(tail_bytes, self.tail_bytes, "the size of the recent entries is current");
-        assert!(tail_bytes <= Limits::DEFAULT.tail_bytes, "recent entries are bounded");
+        assert!(tail_bytes <= Limits::DEFAULT.tail_bytes_max, "recent entries are bounded");
     }
 }

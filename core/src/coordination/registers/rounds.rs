@@ -23,6 +23,9 @@ const ACCEPT_ENTRY_BYTES: usize = 1_000;
 const ACCEPT_OVERHEAD_BYTES: usize = 200;
 /// A replica that is stuck for half a lease, the length of a roll call, no longer counts as working.
 const STUCK_DIVISOR: u32 = 2;
+/// A replica lags if it may lack an entry that is older than this many leases. One that merely needs up to a
+/// lease for each entry does not.
+const LAG_LEASES: u32 = 2;
 
 /// A leader's record of one replica.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -40,6 +43,16 @@ struct Follower {
     stored_at: Time,
     /// Since when the replica has been behind the latest entry without any progress.
     stuck_since: Option<Time>,
+    lag: Option<Lag>,
+}
+
+/// Measures how far a replica is behind, without a time for each entry.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Lag {
+    /// The replica has all entries that were appended before this time.
+    since: Time,
+    /// The index of an entry that it lacks, and a time at which that was the latest one.
+    goal: (u64, Time),
 }
 
 /// What a working replica has stored.
@@ -76,6 +89,7 @@ impl Rounds {
     pub(super) fn push(&mut self, entry: Entry, now: Time) {
         for follower in self.followers.values_mut() {
             follower.stuck_since.get_or_insert(now);
+            follower.lag.get_or_insert(Lag { since: now, goal: (entry.stamp.index, now) });
         }
 
         let bytes = entry.changes.encode().len();
@@ -125,6 +139,14 @@ impl Rounds {
         if before != Some(stamp) {
             follower.stored_at = now;
             follower.stuck_since = (Some(stamp) != self.head).then_some(now);
+        }
+
+        if let Some(Lag { goal: (index, at), .. }) = follower.lag
+            && stamp.ballot == self.ballot
+            && stamp.index >= index
+        {
+            let head = self.head.filter(|head| *head != stamp);
+            follower.lag = head.map(|head| Lag { since: at, goal: (head.index, now) });
         }
 
         follower.in_flight.retain(|(ticket, _)| *ticket > ack.ticket);
@@ -217,6 +239,14 @@ impl Rounds {
         })
     }
 
+    /// Returns whether the process `boot` is far behind, even if it makes progress (rule I6).
+    pub(super) fn is_lagging(&self, id: NodeId, boot: u64, lease: Duration, now: Time) -> bool {
+        let follower = self.followers.get(&id).filter(|follower| follower.boot == boot);
+        follower
+            .and_then(|follower| follower.lag)
+            .is_some_and(|lag| now.since(lag.since) > lease * LAG_LEASES)
+    }
+
     /// Returns whether all these members have responded from processes that ran when the request was issued.
     ///
     /// A process that started later may have lost a promise that it made during this round. If there is such
@@ -259,6 +289,7 @@ impl Rounds {
             if core::mem::replace(&mut follower.boot, boot) != boot {
                 follower.in_flight.clear();
                 follower.retry = RetryTimer::default();
+                follower.lag = self.head.map(|head| Lag { since: env.now, goal: (head.index, env.now) });
             }
 
             // The majority sets the pace, so a slower replica is skipped while its window is full.
@@ -312,5 +343,38 @@ impl Rounds {
             }
         }
         accepts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::coordination::registers::replica::Replica;
+
+    /// Appends an entry each second for a minute. Returns whether a replica that reports each one this many seconds
+    /// later works, and whether it lags.
+    fn state_with_delay(seconds: u64) -> (bool, bool) {
+        let (id, lease) = (NodeId(1), Duration::from_secs(5));
+        let stamp = |index| Stamp { index, ..Stamp::default() };
+        let mut rounds = Rounds::new(Ballot::default());
+        rounds.add_follower(id);
+
+        let mut now = Time::ZERO;
+        for index in 1..=60 {
+            now = now + Duration::from_secs(1);
+            rounds.push(Entry { previous: stamp(index - 1), stamp: stamp(index), changes: Vec::new() }, now);
+
+            let status =
+                Status { stamp: stamp(index.saturating_sub(seconds)), ..Replica::default().status() };
+            let ack = Ack { ballot: rounds.ballot, ticket: 1, status, sets: Vec::new(), table_id: Some(0) };
+            rounds.on_ack(id, ack, now);
+        }
+        (rounds.working(id, Some(0), lease, now).is_some(), rounds.is_lagging(id, 0, lease, now))
+    }
+
+    // Rule I6.
+    #[test]
+    fn replica_that_stays_far_behind_lags_although_it_makes_progress() {
+        assert_eq!([0, 4, 11].map(state_with_delay), [(true, false), (true, false), (true, true)]);
     }
 }

@@ -93,7 +93,12 @@ pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Ve
         diskless_voter(node),
         stuck_shards(node, now),
     ];
-    warnings.into_iter().flatten().chain(capacity::warning(node)).chain(registers::warnings(node)).collect()
+    warnings
+        .into_iter()
+        .flatten()
+        .chain(capacity::warning(node))
+        .chain(registers::warnings(node, now))
+        .collect()
 }
 
 /// Returns a warning if this member has accepted writes that are not replicated to any other member.

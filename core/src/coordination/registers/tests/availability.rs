@@ -114,3 +114,20 @@ fn handover_does_not_restart_the_wait_for_unknown_locks() {
     cluster.lan.run(6_000);
     assert!(cluster.token(4, "job").is_some());
 }
+
+// Rule I6.
+#[test]
+fn leader_names_a_voter_while_its_copy_is_behind() {
+    let mut cluster = Cluster::new();
+    let lag = |cluster: &Cluster| cluster.lan.nodes[&3].explain_register_lag(cluster.lan.now);
+    cluster.lan.small_mtu = vec![2];
+    cluster.put(&"v".repeat(900));
+    assert_eq!(lag(&cluster), None);
+
+    cluster.lan.run(11_000);
+    assert!(lag(&cluster).is_some_and(|text| text.starts_with("the copy on node-2 does not keep up")));
+
+    cluster.lan.small_mtu.clear();
+    cluster.lan.run(10_000);
+    assert_eq!(lag(&cluster), None);
+}

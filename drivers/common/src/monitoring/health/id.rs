@@ -100,6 +100,8 @@ pub enum WarningId {
     ShardsWithoutVoters,
     /// A tag in the agent's file is named like an option, which therefore is not set.
     MisplacedOption,
+    /// A running voter's copy of the registers is far behind. Only the leader reports it.
+    RegistersBehind,
     /// The warning was decoded from the output of another release.
     // Serde needs this variant last, and its released discriminant must not change.
     #[default]
@@ -125,6 +127,7 @@ impl WarningId {
             Self::RegistersUnavailable
             | Self::RegisterHistories
             | Self::RegisterArchive
+            | Self::RegistersBehind
             | Self::RegistersNotDurable
             | Self::RegistersNearlyFull => "registers",
             Self::ClockSkew => "clock",

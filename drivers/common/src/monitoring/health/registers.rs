@@ -2,7 +2,7 @@
 
 use bruit_core::election::Leadership;
 use bruit_core::registers::RegisterState;
-use bruit_core::{Node, NodeId};
+use bruit_core::{Node, NodeId, Time};
 
 use super::{HealthWarning, WarningId};
 use crate::base::text::{harmless, node_label};
@@ -52,15 +52,17 @@ pub(crate) fn obstacle(node: &Node) -> Option<RegisterState> {
 }
 
 /// Returns the health warnings about registers that are in use.
-pub(super) fn warnings(node: &Node) -> Vec<HealthWarning> {
+pub(super) fn warnings(node: &Node, now: Time) -> Vec<HealthWarning> {
     let state = obstacle(node);
     let names_conflict = matches!(state, Some(RegisterState::NeedsRecovery(_)));
     let conflict = node.explain_register_histories().filter(|_| !names_conflict).map(|text| harmless(&text));
     let unavailable = state.map(|state| format!("registers unavailable: {}", describe(node, &state)));
+    let lag = node.explain_register_lag(now).map(|text| format!("registers behind: {}", harmless(&text)));
 
     let texts = [
         (WarningId::RegistersUnavailable, unavailable),
         (WarningId::RegisterHistories, conflict),
+        (WarningId::RegistersBehind, lag),
         (WarningId::RegistersNotDurable, diskless_warning(node)),
         (WarningId::RegistersNearlyFull, quota_warning(node)),
     ];
