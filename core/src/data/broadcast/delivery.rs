@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use super::log::cache::{Handle, NewMessage};
 use super::log::{Event, InsertResult};
-use super::{Broadcast, Received, Timer, relay, repair};
+use super::{Arrival, Broadcast, Received, Timer, relay, repair};
 use crate::api::action::Notice;
 use crate::api::config::{FirstPhase, PersistSeen};
 use crate::api::error::Misbehavior;
@@ -101,19 +101,16 @@ impl Broadcast {
             self.repair.on_full_fragment(from.id, cx.now);
         }
 
-        // A store payload that is addressed only to this node is a response to this node's request.
-        let is_for_this_node =
-            matches!(publish.errand, ForwardTask::Relay { arc, .. } if arc.first == arc.last);
-        if !is_for_this_node || Payload::from(publish.id).is_broadcast() {
+        if !is_response(publish.errand) || Payload::from(publish.id).is_broadcast() {
             return;
         }
 
         if is_last {
-            self.incoming_repair.on_payload(from.id, fragment.count, cx.now);
+            self.incoming_repairs.on_payload(from.id, fragment.count, cx.now);
         } else {
             let round_trip = peers.unloaded_round_trip(from.id).unwrap_or_default();
             let timeout = (cx.config.broadcast.request_timeout * 2).max(round_trip * 3);
-            self.incoming_repair.on_fragment(from.id, timeout, cx.now);
+            self.incoming_repairs.on_fragment(from.id, timeout, cx.now);
         }
     }
 
@@ -188,7 +185,10 @@ impl Broadcast {
                 let (parts, bcx) = &mut self.parts(peers, cx);
                 match id {
                     Payload::Broadcast(id) => parts.repair.on_received(id, from.id, bcx),
-                    Payload::StoreWrite(_) => self.arrived.push_back((from.id, handle)),
+                    Payload::StoreWrite(_) => {
+                        self.arrived
+                            .push_back((Arrival { from: from.id, is_response: is_response(task) }, handle));
+                    }
                 }
 
                 self.run_forward_task(from, id, task, Some(handle), peers, cx);
@@ -362,4 +362,9 @@ impl Broadcast {
         self.process_events(peers, cx);
         self.log.evict(peers, cx);
     }
+}
+
+/// A store payload that is addressed only to this node is a response to this node's request.
+fn is_response(task: ForwardTask) -> bool {
+    matches!(task, ForwardTask::Relay { arc, .. } if arc.first == arc.last)
 }

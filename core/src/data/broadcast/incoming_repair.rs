@@ -1,7 +1,8 @@
-//! Tracks the store entries that another member is sending to this node alone (rule C17).
+//! Tracks the store entries that other members are sending to this node alone (rule C17).
 //!
 //! While they arrive, asking other members would fetch the same entries again, over the same link.
 
+use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -22,64 +23,72 @@ pub(crate) struct RepairSource {
     pub(crate) last_fragment_at: Time,
 }
 
+/// A series of responses from one member.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(super) struct IncomingRepair {
-    source: Option<NodeId>,
-    /// The first and the latest fragment of a series of responses.
+struct Series {
+    /// The first and the latest fragment.
     since: Time,
     last_fragment_at: Time,
     longest_pause: Duration,
     expected_until: Time,
 }
 
-impl IncomingRepair {
-    /// Records a fragment that leaves its payload incomplete. The rest is expected for at least `timeout`.
-    pub(super) fn on_fragment(&mut self, from: NodeId, timeout: Duration, now: Time) {
-        if self.record(from, now) {
-            self.expected_until = now + self.wait().max(timeout);
-        }
-    }
-
-    /// Records the fragment that completes a payload of `count` fragments.
-    pub(super) fn on_payload(&mut self, from: NodeId, count: u8, now: Time) {
-        if self.record(from, now) {
-            self.expected_until = if count >= FULL_PAYLOAD_FRAGMENTS { now + self.wait() } else { now };
-        }
-    }
-
-    /// Returns false if the response of another member is still arriving.
-    fn record(&mut self, from: NodeId, now: Time) -> bool {
-        let pause = now.since(self.last_fragment_at);
-        let is_expected = now < self.expected_until;
-        if is_expected && self.source != Some(from) {
-            return false;
-        }
-
-        if self.source.is_none() || pause >= WAIT_MAX {
-            self.since = now;
-        }
-        self.longest_pause =
-            if is_expected { pause.max(self.longest_pause * 63 / 64) } else { Duration::ZERO };
-        self.source = Some(from);
-        self.last_fragment_at = now;
-        true
-    }
-
+impl Series {
     fn wait(&self) -> Duration {
         (self.longest_pause * PAUSE_FACTOR).min(WAIT_MAX)
     }
 
+    fn has_ended(&self, now: Time) -> bool {
+        now.since(self.last_fragment_at) >= WAIT_MAX && now >= self.expected_until
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct IncomingRepairs(BTreeMap<NodeId, Series>);
+
+impl IncomingRepairs {
+    /// Records a fragment that leaves its payload incomplete. The rest is expected for at least `timeout`.
+    pub(super) fn on_fragment(&mut self, from: NodeId, timeout: Duration, now: Time) {
+        let series = self.record(from, now);
+        series.expected_until = now + series.wait().max(timeout);
+    }
+
+    /// Records the fragment that completes a payload of `count` fragments.
+    pub(super) fn on_payload(&mut self, from: NodeId, count: u8, now: Time) {
+        let series = self.record(from, now);
+        series.expected_until = if count >= FULL_PAYLOAD_FRAGMENTS { now + series.wait() } else { now };
+    }
+
+    fn record(&mut self, from: NodeId, now: Time) -> &mut Series {
+        if self.0.get(&from).is_none_or(|series| series.has_ended(now)) {
+            self.0.retain(|_, series| !series.has_ended(now));
+        }
+        let series = self.0.entry(from).or_insert(Series { since: now, ..Series::default() });
+
+        let pause = now.since(core::mem::replace(&mut series.last_fragment_at, now));
+        let is_expected = now < series.expected_until;
+        series.longest_pause =
+            if is_expected { pause.max(series.longest_pause * 63 / 64) } else { Duration::ZERO };
+        series
+    }
+
+    /// Returns the member whose responses have been arriving for the longest time.
     pub(super) fn source(&self, now: Time) -> Option<RepairSource> {
-        let id = self.source.filter(|_| now < self.expected_until)?;
-        Some(RepairSource { id, last_fragment_at: self.last_fragment_at })
+        let arriving = self.0.iter().filter(|(_, series)| now < series.expected_until);
+        let (id, series) = arriving.min_by_key(|(_, series)| series.since)?;
+        Some(RepairSource { id: *id, last_fragment_at: series.last_fragment_at })
+    }
+
+    /// Whether a member's responses are arriving, or have paused for less than `timeout`.
+    pub(crate) fn is_arriving(&self, from: NodeId, timeout: Duration, now: Time) -> bool {
+        self.0
+            .get(&from)
+            .is_some_and(|series| now < series.expected_until.max(series.last_fragment_at + timeout))
     }
 
     /// Returns for how long responses have been arriving without a long pause.
     pub(super) fn duration(&self, now: Time) -> Duration {
-        if now.since(self.last_fragment_at) < WAIT_MAX {
-            self.last_fragment_at.since(self.since)
-        } else {
-            Duration::ZERO
-        }
+        let current = self.0.values().filter(|series| !series.has_ended(now));
+        current.map(|series| series.last_fragment_at.since(series.since)).max().unwrap_or_default()
     }
 }

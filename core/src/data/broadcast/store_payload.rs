@@ -6,7 +6,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::log::cache::NewMessage;
-use super::{Broadcast, RepairSource};
+use super::{Broadcast, IncomingRepairs, RepairSource};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::membership::swim::Peers;
@@ -20,6 +20,14 @@ pub(crate) struct StorePayload {
     /// The only receiver, or `None` to send to all members.
     pub(crate) to: Option<NodeId>,
     pub(crate) bytes: Vec<u8>,
+}
+
+/// How a store payload has reached this node.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Arrival {
+    pub(crate) from: NodeId,
+    /// Whether it was sent to this node alone, in response to a request.
+    pub(crate) is_response: bool,
 }
 
 /// The minimum interval between payloads of new writes. Writes within the interval share a payload.
@@ -140,7 +148,12 @@ impl Broadcast {
 
     /// Returns the member whose store entries are still arriving. Another request would fetch them again.
     pub(crate) fn repair_source(&self, now: Time) -> Option<RepairSource> {
-        self.incoming_repair.source(now)
+        self.incoming_repairs.source(now)
+    }
+
+    /// Returns the responses that are arriving, from any member.
+    pub(crate) const fn incoming_repairs(&self) -> &IncomingRepairs {
+        &self.incoming_repairs
     }
 
     /// Evicts store payloads that exceed their cache budget. The store must first read all received payloads.
@@ -168,11 +181,11 @@ impl Broadcast {
         !self.arrived.is_empty()
     }
 
-    /// Removes the oldest received store payload, and returns its sender, id and bytes.
-    pub(crate) fn pop_store_payload(&mut self) -> Option<(NodeId, StoreWrite, &[u8])> {
-        let (from, handle) = self.arrived.pop_front()?;
+    /// Removes the oldest received store payload, and returns it with its id.
+    pub(crate) fn pop_store_payload(&mut self) -> Option<(Arrival, StoreWrite, &[u8])> {
+        let (arrival, handle) = self.arrived.pop_front()?;
         let cached = self.log.cache.get(handle)?;
         let Payload::StoreWrite(id) = cached.id else { return None };
-        Some((from, id, cached.item().payload()))
+        Some((arrival, id, cached.item().payload()))
     }
 }

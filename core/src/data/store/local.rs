@@ -35,6 +35,8 @@ pub(super) struct LocalMap {
     /// The version up to which the map was sent to all members, and whether there is more.
     sent: u64,
     pub(super) unsent: bool,
+    /// Whether the last segment could not take all unsent writes.
+    has_backlog: bool,
     pace: WritePacer,
     /// Past versions with their times, oldest first. They show which tombstones are older than the grace
     /// period.
@@ -55,6 +57,7 @@ impl LocalMap {
             epoch,
             sent: 0,
             unsent: false,
+            has_backlog: false,
             pace: WritePacer::default(),
             history: VecDeque::new(),
             serial: 0,
@@ -177,10 +180,14 @@ impl Store {
             return;
         }
 
+        // A backlog must not wait for acknowledgements. It would grow, and the replicas would never reach the version
+        // at which its segments become visible (rule D4).
+        let flow = if self.local.has_backlog { flow.for_full_payload() } else { flow };
         if self.local.pace.allows(flow, cx.now) {
             let bytes = replica.map.encode_segment(self.local.sent, SEGMENT_BYTES, cx.now);
             self.local.sent = Segment::read(&bytes).expect("the segment was just encoded").to;
             self.local.unsent = self.local.sent < replica.map.version;
+            self.local.has_backlog = self.local.unsent;
             let id = StoreWrite::for_content(self.me, self.local.epoch, self.rng.next_u64(), &bytes);
             self.outgoing.push_back(StorePayload { id, to: None, bytes });
         }

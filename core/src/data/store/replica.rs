@@ -5,22 +5,18 @@
 //! never sees a partial write, and all replicas at one version are equal.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::buffer::Buffer;
 use super::entries::{Entry, WITHHELD};
 use super::map::Map;
 use crate::base::key::Key;
 use crate::base::time::Time;
 use crate::wire::Segment;
-
-/// The maximum number of buffered segments that arrived out of order.
-const BUFFERED_SEGMENTS_MAX: usize = 16;
-/// The maximum total size of the buffered segments.
-const BUFFERED_BYTES_MAX: usize = 64 * 1_024;
 
 /// The replica of one map.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -28,7 +24,7 @@ pub(super) struct Replica {
     /// The map that readers see.
     pub(super) map: Map,
     incoming: Option<StagedEntries>,
-    buffered: VecDeque<BufferedSegment>,
+    pub(super) buffered: Buffer,
     /// The time at which the map is dropped unless it is replaced. Set only if a previous process of the
     /// owner wrote the map.
     pub(super) stale_until: Option<Time>,
@@ -67,15 +63,6 @@ impl Update {
     }
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct BufferedSegment {
-    epoch: u64,
-    from: u64,
-    bytes: Box<[u8]>,
-    /// The arrival time, from which the segment's TTLs count.
-    received_at: Time,
-}
-
 /// The result of applying a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ApplyResult {
@@ -90,11 +77,11 @@ pub(super) enum ApplyResult {
 }
 
 impl Replica {
-    pub(super) const fn new(map: Map) -> Self {
+    pub(super) fn new(map: Map) -> Self {
         Self {
             map,
             incoming: None,
-            buffered: VecDeque::new(),
+            buffered: Buffer::default(),
             stale_until: None,
             confirmed_at: None,
             writer: None,
@@ -271,31 +258,16 @@ impl Replica {
         changed
     }
 
-    /// Buffers a segment that arrived out of order (rule D3).
-    pub(super) fn buffer(&mut self, epoch: u64, from: u64, bytes: &[u8], received_at: Time) {
-        self.buffered.push_back(BufferedSegment { epoch, from, bytes: bytes.into(), received_at });
-        let total_bytes = |buffered: &VecDeque<BufferedSegment>| {
-            buffered.iter().map(|buffered| buffered.bytes.len()).sum::<usize>()
-        };
-        while self.buffered.len() > BUFFERED_SEGMENTS_MAX || total_bytes(&self.buffered) > BUFFERED_BYTES_MAX
-        {
-            self.buffered.pop_front();
-        }
-    }
-
     /// Removes a buffered segment that now follows without a gap, and returns it with its arrival time.
     pub(super) fn pop_buffered(&mut self, epoch: u64) -> Option<(Box<[u8]>, Time)> {
         let (_, at) = self.position(epoch);
-        self.buffered.retain(|buffered| buffered.epoch >= epoch);
-        let index =
-            self.buffered.iter().position(|buffered| buffered.epoch == epoch && buffered.from <= at)?;
-        self.buffered.remove(index).map(|buffered| (buffered.bytes, buffered.received_at))
+        self.buffered.pop(epoch, at)
     }
 
     /// Drops all staged entries and buffered segments.
     pub(super) fn abandon(&mut self) {
         self.incoming = None;
-        self.buffered.clear();
+        self.buffered = Buffer::default();
     }
 
     /// Whether entries of this epoch are staged.

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::StreamedKeys;
 use super::request::{DESCRIBE, EMPTY, Request, Scope};
 use crate::base::key::{ENTRY_BYTES, Key};
 use crate::data::kv::entry::{Entry, Rank};
@@ -110,10 +111,16 @@ impl Checklist {
         was_open
     }
 
-    /// Replaces open ranges with their differing sub-ranges. Returns whether any range was open.
-    pub(super) fn on_fingerprints(&mut self, compare: Compare<'_>, tree: &impl Fingerprints) -> bool {
+    /// Replaces open ranges with their differing sub-ranges, except those that must stay whole. Returns whether any
+    /// range was replaced.
+    pub(super) fn on_fingerprints(
+        &mut self,
+        compare: Compare<'_>,
+        tree: &impl Fingerprints,
+        stays_whole: impl Fn(KeyRange) -> bool,
+    ) -> bool {
         let mut has_progress = false;
-        for (range, remote) in compare.ranges() {
+        for (range, remote) in compare.ranges().filter(|(range, _)| !stays_whole(*range)) {
             if range.depth() == KeyRange::DEPTH_MAX || self.ranges.len() >= RANGES_MAX || !self.close(range) {
                 continue;
             }
@@ -218,19 +225,40 @@ impl Checklist {
     }
 
     /// Adds the next ranges and keys to a request. Returns whether a range has become equal since the last one.
-    pub(super) fn fill(&mut self, request: &mut Request, tree: &impl Fingerprints) -> bool {
-        self.fill_keys(request);
-
+    ///
+    /// Whole ranges go first, because under writes every round would have a few keys. A round has only one of
+    /// the two, so that it causes one response.
+    pub(super) fn fill(
+        &mut self,
+        request: &mut Request,
+        tree: &impl Fingerprints,
+        streamed: &StreamedKeys,
+    ) -> bool {
         let mut has_progress = false;
-        self.ranges.retain(|range, open| {
-            if request.has_room_for_range() {
+        for is_fetching in [true, false] {
+            self.ranges.retain(|range, open| {
+                let has_room =
+                    if is_fetching { request.may_fetch_range() } else { request.has_room_for_range() };
+                if !has_room || request.has_range(*range) {
+                    return true;
+                }
+
                 let before = *open;
                 let local = self.goal.close_parts(*range, open, tree);
                 has_progress |= *open != before;
-                request_parts(*range, open, local, request);
-            }
-            !is_closed(open)
-        });
+
+                // The root must be the first range, because its response includes the summary.
+                let unfetched = unfetched_parts(*range, open, tree, streamed);
+                if !is_fetching || *range == KeyRange::ROOT || unfetched.contains(&true) {
+                    request_parts(*range, open, local, unfetched, request);
+                }
+                !is_closed(open)
+            });
+        }
+
+        if !request.fetches_entries() {
+            self.fill_keys(request);
+        }
         has_progress
     }
 
@@ -258,20 +286,43 @@ impl Checklist {
     }
 }
 
-/// Asks for the entries of the open sub-ranges that are empty here, and for descriptions of the other open ones.
-/// The rest get the fingerprint that the partner most probably has, so that they cause no response.
-fn request_parts(range: KeyRange, open: &OpenParts, local: [u64; SUB_RANGES], request: &mut Request) {
+/// Returns which open sub-ranges have no local keys, except those that were written during the sync.
+fn unfetched_parts(
+    range: KeyRange,
+    open: &OpenParts,
+    tree: &impl Fingerprints,
+    streamed: &StreamedKeys,
+) -> [bool; SUB_RANGES] {
+    let mut unfetched = [false; SUB_RANGES];
+    for ((index, is_unfetched), remote) in (0..).zip(&mut unfetched).zip(open) {
+        *is_unfetched = remote.is_some() && streamed.covers(range.child(index), tree);
+    }
+    unfetched
+}
+
+/// Asks for the entries of the unfetched sub-ranges, and for descriptions of the other open ones. The rest get
+/// the fingerprint that the partner most probably has, so that they cause no response.
+fn request_parts(
+    range: KeyRange,
+    open: &OpenParts,
+    local: [u64; SUB_RANGES],
+    unfetched: [bool; SUB_RANGES],
+    request: &mut Request,
+) {
     let mut parts = local;
     let mut is_needed = false;
-    for (part, remote) in parts.iter_mut().zip(open) {
+    for ((part, remote), is_unfetched) in parts.iter_mut().zip(open).zip(unfetched) {
         match remote {
             None if *part == EMPTY => *part = DESCRIBE,
             None => {}
-            Some(_) if *part != EMPTY || request.scope == Scope::Recheck => {
+            Some(_) if !is_unfetched || request.scope == Scope::Recheck => {
                 *part = DESCRIBE;
                 is_needed = true;
             }
-            Some(_) if request.may_fetch_range() => is_needed = true,
+            Some(_) if request.may_fetch_range() => {
+                *part = EMPTY;
+                is_needed = true;
+            }
             Some(remote) => *part = *remote,
         }
     }

@@ -72,11 +72,12 @@ impl Request {
     }
 
     /// Whether the next range may ask for entries. Each message can cause a full response, so only one does.
-    /// A round with keys does not, because it ends when the keys arrive, and the next would repeat the request.
     pub(super) fn may_fetch_range(&self) -> bool {
-        self.scope == Scope::Entries
-            && self.ids().next().is_none()
-            && self.ranges.len() < self.room / COMPARE_RANGE_BYTES
+        self.scope == Scope::Entries && self.ranges.len() < self.window.min(self.room / COMPARE_RANGE_BYTES)
+    }
+
+    pub(super) fn has_range(&self, range: KeyRange) -> bool {
+        self.ranges.iter().any(|(added, _)| *added == range)
     }
 
     pub(super) fn add_range(&mut self, range: KeyRange, parts: [u64; SUB_RANGES]) {
@@ -110,8 +111,15 @@ impl Request {
         self.ranges.is_empty() && self.ids().next().is_none()
     }
 
+    /// Returns the ranges whose entries are requested.
+    pub(super) fn fetched_ranges(&self) -> impl Iterator<Item = KeyRange> {
+        self.ranges.iter().flat_map(|(range, parts)| {
+            (0..).zip(parts).filter(|(_, part)| **part == EMPTY).map(|(index, _)| range.child(index))
+        })
+    }
+
     pub(super) fn fetches_entries(&self) -> bool {
-        self.ids().next().is_some() || self.ranges.iter().any(|(_, parts)| parts.contains(&EMPTY))
+        self.ids().next().is_some() || self.fetched_ranges().next().is_some()
     }
 
     pub(super) fn send(&self, to: Peer, cx: &mut Ctx<'_>) {

@@ -1,0 +1,79 @@
+//! The segments of one map that have arrived before their predecessors (rule D3).
+//!
+//! While a busy map is pulled, its new writes collect here. The pull then only has to reach the first of them,
+//! instead of chasing the owner.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::time::Time;
+
+/// The memory that a segment takes in addition to its bytes.
+const OVERHEAD_BYTES: usize = 96;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Buffer {
+    /// The segments by their epoch and their range of versions, each with the time from which its TTLs count.
+    segments: BTreeMap<(u64, u64, u64), (Box<[u8]>, Time)>,
+    bytes: usize,
+}
+
+impl Buffer {
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn insert(&mut self, epoch: u64, (from, to): (u64, u64), bytes: &[u8], received_at: Time) {
+        self.segments.entry((epoch, from, to)).or_insert_with(|| {
+            self.bytes += bytes.len() + OVERHEAD_BYTES;
+            (bytes.into(), received_at)
+        });
+    }
+
+    /// Removes a segment that begins at or before this version, and drops those of earlier epochs.
+    pub(super) fn pop(&mut self, epoch: u64, version: u64) -> Option<(Box<[u8]>, Time)> {
+        while self.segments.first_key_value().is_some_and(|((first_epoch, ..), _)| *first_epoch < epoch) {
+            self.drop_earliest();
+        }
+
+        let first = self.segments.first_entry().filter(|first| *first.key() <= (epoch, version, u64::MAX))?;
+        let (bytes, received_at) = first.remove();
+        self.bytes -= bytes.len() + OVERHEAD_BYTES;
+        Some((bytes, received_at))
+    }
+
+    /// Drops the earliest segment, and returns the bytes that this has freed.
+    pub(super) fn drop_earliest(&mut self) -> usize {
+        let freed = self.segments.pop_first().map_or(0, |(_, (bytes, _))| bytes.len() + OVERHEAD_BYTES);
+        self.bytes -= freed;
+        freed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+
+    /// Returns a buffer with segments of one version each, whose only byte is the version that precedes them.
+    fn buffer(segments: &[(u64, u8)]) -> Buffer {
+        let mut buffer = Buffer::default();
+        for &(epoch, from) in segments {
+            buffer.insert(epoch, (from.into(), u64::from(from) + 1), &[from], Time::ZERO);
+        }
+        buffer
+    }
+
+    // Rule D3.
+    #[test]
+    fn segments_leave_in_order_up_to_the_first_gap() {
+        let mut buffer = buffer(&[(2, 9), (2, 6), (1, 4), (2, 5), (2, 5), (3, 1)]);
+        let popped: Vec<u8> = (5..).map_while(|version| Some(buffer.pop(2, version)?.0[0])).collect();
+
+        assert_eq!(popped, [5, 6]);
+        assert_eq!(buffer.bytes(), 2 * (1 + OVERHEAD_BYTES));
+    }
+}
