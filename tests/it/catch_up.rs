@@ -63,3 +63,45 @@ fn failover_to_a_longer_route_loses_no_cached_message() {
 fn slow_members_do_not_delay_the_healthy_ones() {
     assert_catches_up("stream", &[271, 378]);
 }
+
+// Rule D18.
+#[test]
+#[ignore = "deep"]
+fn joiner_fetches_the_keys_quickly_under_writes() {
+    assert_catches_up("kv", &[17, 18]);
+}
+
+// Rule C17.
+#[test]
+#[ignore = "deep"]
+fn member_gets_missed_rewrites_although_it_sends_outdated_versions() {
+    assert_catches_up("kv", &[44]);
+}
+
+// Rule E31.
+#[test]
+#[ignore = "deep"]
+fn renewals_of_many_locks_pass_a_thin_link() {
+    assert_catches_up("locks", &[41]);
+}
+
+// Rule D3.
+#[test]
+#[ignore = "deep"]
+fn many_maps_cross_a_thin_link_once() {
+    assert_catches_up("maps", &[17]);
+}
+
+// Rule D3.
+#[test]
+#[ignore = "deep"]
+fn pull_of_a_busy_map_ends() {
+    assert_catches_up("maps", &[31, 42]);
+}
+
+// Rule I6.
+#[test]
+#[ignore = "deep"]
+fn voter_catches_up_after_a_snapshot() {
+    assert_catches_up("registers", &[34]);
+}

@@ -5,22 +5,32 @@
 
 mod deletes;
 mod joiners;
+mod locks;
 mod stream;
+mod writes;
 
 use core::fmt;
 use core::ops::Range;
 
-use bruit_core::{Command, Config, Rejected, Write};
+use bruit_core::quorum::Voters;
+use bruit_core::{Command, Config, ElectionMode, Rejected, Write};
 
-use crate::cluster::{Cluster, addr};
+use crate::cluster::{Cluster, addr, id, preset};
 use crate::random::Random;
 use crate::topology::{SENDER, Topology};
 
 /// Runs one network. The first seed selects the network, and the second the random numbers of its members.
 pub(crate) type Load = fn(u64, u64) -> Outcome;
 
-pub(crate) const LOADS: [(&str, Load); 3] =
-    [("deletes", deletes::run), ("joiners", joiners::run), ("stream", stream::run)];
+pub(crate) const LOADS: [(&str, Load); 7] = [
+    ("deletes", deletes::run),
+    ("joiners", joiners::run),
+    ("stream", stream::run),
+    ("kv", writes::run_kv),
+    ("maps", writes::run_maps),
+    ("registers", writes::run_registers),
+    ("locks", locks::run),
+];
 
 const ROUND_TRIP_MAX: f64 = 0.3;
 /// From 256 kbit/s to 100 Mbit/s.
@@ -136,6 +146,20 @@ fn form_cluster(topology: &Topology, members: usize, config: Config, seed: u64) 
         join(&mut cluster, member, 0..SEEDS);
     }
 
+    cluster.run_for(FORMATION_TIME);
+    cluster
+}
+
+/// Starts all members with leases. The first three are the voters.
+fn form_voting_cluster(topology: &Topology, seed: u64) -> Cluster<'_> {
+    let mut config = preset(topology);
+    config.election.mode = ElectionMode::Lease;
+    let mut cluster = form_cluster(topology, topology.members(), config, seed);
+
+    let voters = Voters::with_ids((0..SEEDS).map(|member| (id(member), format!("m{member}"))));
+    for member in 0..topology.members() {
+        cluster.command(member, Command::NameVoters(voters.clone())).expect("the voters are valid");
+    }
     cluster.run_for(FORMATION_TIME);
     cluster
 }

@@ -144,7 +144,15 @@ impl<'a> Cluster<'a> {
     /// Stops a process after it has saved its data.
     pub(crate) fn stop(&mut self, member: usize) {
         self.command(member, Command::PersistBeforeStop).expect("a node can always stop");
+        self.crash(member);
+    }
+
+    pub(crate) fn crash(&mut self, member: usize) {
         self.members[member].is_stopped = true;
+    }
+
+    pub(crate) fn erase_disk(&mut self, member: usize) {
+        self.members[member].disk.clear();
     }
 
     /// Replaces a member's process with one that has read its disk, and has not joined yet.

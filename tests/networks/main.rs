@@ -30,7 +30,7 @@ target, or if one collapses.
   --light              generate only small networks with light loads, for an unoptimised build
   --all                print every network, instead of the misses and the worst ones
   --catch-up LOAD,...  run these loads of real sizes instead, and fail at any miss. The loads are deletes,
-                       joiners and stream, or all
+                       joiners, stream, kv, maps, registers and locks, or all
   --strict             with --catch-up, also fail if a network is below a target
   --member-seed N      keep each network, but give its members and links other random numbers";
 

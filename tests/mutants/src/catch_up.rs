@@ -73,4 +73,64 @@ pub(super) const MUTANTS: &[Mutant] = &[
         )],
         by: By::Scenario("catch_up::slow_members_do_not_delay_the_healthy_ones"),
     },
+    Mutant {
+        name: "written-keys-keep-a-range-from-being-fetched",
+        checks: &["D18"],
+        patches: &[(
+            "core/src/data/kv/pass/streamed.rs",
+            "const KEYS_MAX: usize = 131_072;",
+            "const KEYS_MAX: usize = 1;",
+        )],
+        by: By::Scenario("catch_up::joiner_fetches_the_keys_quickly_under_writes"),
+    },
+    Mutant {
+        name: "arriving-entries-silence-a-request-for-keys",
+        checks: &["C17"],
+        patches: &[(
+            "core/src/data/kv/compare.rs",
+            "self.is_postponed(cx.now) && !is_exempt",
+            "self.is_postponed(cx.now) && (is_exempt || !is_exempt)",
+        )],
+        by: By::Scenario("catch_up::member_gets_missed_rewrites_although_it_sends_outdated_versions"),
+    },
+    Mutant {
+        name: "all-renewals-leave-in-one-burst",
+        checks: &["E31"],
+        patches: &[(
+            "core/src/coordination/locks/renewals.rs",
+            "const BURST_DATAGRAMS_MAX: usize = 3;",
+            "const BURST_DATAGRAMS_MAX: usize = 3_000;",
+        )],
+        by: By::Scenario("catch_up::renewals_of_many_locks_pass_a_thin_link"),
+    },
+    Mutant {
+        name: "pulls-time-out-behind-each-other",
+        checks: &["D3"],
+        patches: &[(
+            "core/src/data/store/pulls.rs",
+            "const PATIENCE: Duration = Duration::from_secs(30);",
+            "const PATIENCE: Duration = Duration::ZERO;",
+        )],
+        by: By::Scenario("catch_up::many_maps_cross_a_thin_link_once"),
+    },
+    Mutant {
+        name: "few-pushed-segments-are-buffered",
+        checks: &["D3"],
+        patches: &[(
+            "core/src/data/store.rs",
+            "BUFFERED_BYTES_MIN.max(cx.config.store.quota_bytes as usize)",
+            "(BUFFERED_BYTES_MIN / 16).min(cx.config.store.quota_bytes as usize)",
+        )],
+        by: By::Scenario("catch_up::pull_of_a_busy_map_ends"),
+    },
+    Mutant {
+        name: "the-log-is-evicted-during-a-snapshot",
+        checks: &["I6"],
+        patches: &[(
+            "core/src/coordination/registers/env.rs",
+            "tail_bytes_max: 9 << 19,",
+            "tail_bytes_max: 1 << 20,",
+        )],
+        by: By::Scenario("catch_up::voter_catches_up_after_a_snapshot"),
+    },
 ];
