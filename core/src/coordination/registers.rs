@@ -65,7 +65,7 @@ use crate::transport::context::{Ctx, Signal};
 use crate::wire::RegisterBatch;
 use codec::Codec as _;
 use disk::Disk;
-use env::{Directory as _, Env, Limits, Output};
+use env::{Env, Limits, Output};
 use message::{Message, ReplicaSet};
 use prior_use::PriorUse;
 use protocol::Protocol;
@@ -292,8 +292,7 @@ impl Registers {
             (Some(RegisterState::NeedsRecovery(_)), _) => RegisterReplicas::NeedsRecovery,
             (state, Some(rounds)) if is_settled => {
                 let stored_at = |&id: &NodeId| {
-                    let is_local = id == services.roster.me;
-                    let boot = if is_local { Some(services.peers.boot()) } else { services.live_boot(id) };
+                    let boot = services.running_boot(id);
                     Some((id, rounds.working(id, boot, config.election.lease, now)?.stored_at))
                 };
 
@@ -316,7 +315,7 @@ impl Registers {
 
         let is_lagging = |id: &NodeId| {
             services
-                .live_boot(*id)
+                .running_boot(*id)
                 .is_some_and(|boot| rounds.is_lagging(*id, boot, config.election.lease, now))
         };
         self.replica_set().into_iter().filter(is_lagging).collect()

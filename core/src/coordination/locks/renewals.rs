@@ -36,10 +36,23 @@ impl Locks {
     pub(super) fn next_due(&self, cx: &Ctx<'_>) -> Time {
         let ttl_max = self.renewal_ttl_max(cx.config);
         let due = |request: &LockRequest| {
-            let turn = if needs_turn(request, cx.now) { self.pacer.next_turn } else { Time::ZERO };
-            request.due(Urgency::Now, ttl_max).max(turn)
+            let due = request.due(Urgency::Now, ttl_max);
+            if needs_turn(request, cx.now) {
+                due.max(self.pacer.next_turn.min(self.overdue_at(request, ttl_max)))
+            } else {
+                due
+            }
         };
         self.requests.values().map(due).fold(Time::MAX, Time::min)
+    }
+
+    /// Returns when a renewal stops waiting for its turn: one period late, or just in time for one retry.
+    ///
+    /// The turns can be too slow, because ticks are late or because a new lock has a shorter TTL than the others.
+    fn overdue_at(&self, request: &LockRequest, ttl_max: Duration) -> Time {
+        let ttl = request.ttl.min(ttl_max);
+        let late = request.last_answered.map_or(Time::MAX, |answered| answered + ttl / 3);
+        late.min(request.until - (ttl / 15 + self.pacer.round_trip * 2))
     }
 
     /// Returns the requests that are due, and those that will be due soon and can accompany them.
@@ -56,8 +69,9 @@ impl Locks {
 
         // Retries must not leave early, or they would gather into a burst. Nor must shards and waiters accompany each
         // datagram of renewals, or they would be sent twice as often.
-        let (mut waiting, mut selected): (Vec<_>, Vec<_>) =
-            soon.partition(|(_, request)| needs_turn(request, cx.now));
+        let (mut waiting, mut selected): (Vec<_>, Vec<_>) = soon.partition(|(_, request)| {
+            needs_turn(request, cx.now) && cx.now < self.overdue_at(request, ttl_max)
+        });
         let is_other_due = selected.iter().any(|(_, request)| !request.is_renewal(cx.now) && is_due(request));
         selected
             .retain(|(_, request)| if request.is_renewal(cx.now) { is_due(request) } else { is_other_due });

@@ -239,9 +239,11 @@ impl Rounds {
         })
     }
 
-    /// Returns whether the process `boot` is far behind, even if it makes progress (rule I6).
+    /// Returns whether the process `boot` is far behind, even if it makes progress (rule I6). One that has refused
+    /// the table is not catching up, and has its own warning.
     pub(super) fn is_lagging(&self, id: NodeId, boot: u64, lease: Duration, now: Time) -> bool {
-        let follower = self.followers.get(&id).filter(|follower| follower.boot == boot);
+        let follower =
+            self.followers.get(&id).filter(|follower| follower.boot == boot && !self.has_refused(id, boot));
         follower
             .and_then(|follower| follower.lag)
             .is_some_and(|lag| now.since(lag.since) > lease * LAG_LEASES)

@@ -70,3 +70,17 @@ fn new_leader_gets_the_renewals_spread_out_and_in_time() {
     assert!(datagrams.iter().all(|count| *count <= 10), "{datagrams:?}");
     assert_eq!(lan.tokens(&names), tokens);
 }
+
+#[test]
+fn many_locks_survive_ticks_that_are_far_apart() {
+    let (mut lan, names) = lan_with_locks(200);
+    lan.run(2_000);
+    let tokens = lan.tokens(&names);
+
+    // One datagram per tick would renew only half of the locks within their TTL.
+    for _ in 0..40 {
+        lan.now = lan.now + core::time::Duration::from_millis(700);
+        lan.run(10);
+    }
+    assert_eq!(lan.tokens(&names), tokens);
+}
