@@ -48,8 +48,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["C8"],
         patches: &[(
             "core/src/data/broadcast/repair/serve.rs",
-            "Self { fragments: 256, ..Self::SHORT }",
-            "Self::SHORT",
+            "{ Self::LONG } else",
+            "{ Self::SHORT } else",
         )],
         by: By::Scenario("catch_up::repair_of_long_messages_outruns_their_eviction"),
     },
@@ -76,11 +76,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "written-keys-keep-a-range-from-being-fetched",
         checks: &["D18"],
-        patches: &[(
-            "core/src/data/kv/pass/streamed.rs",
-            "const KEYS_MAX: usize = 131_072;",
-            "const KEYS_MAX: usize = 1;",
-        )],
+        patches: &[("core/src/data/kv/pass/streamed.rs", "self.0.len() < KEYS_MAX", "self.0.is_empty()")],
         by: By::Scenario("catch_up::joiner_fetches_the_keys_quickly_under_writes"),
     },
     Mutant {
@@ -98,8 +94,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["E31"],
         patches: &[(
             "core/src/coordination/locks/renewals.rs",
-            "const BURST_DATAGRAMS_MAX: usize = 3;",
-            "const BURST_DATAGRAMS_MAX: usize = 3_000;",
+            "bytes <= BURST_DATAGRAMS_MAX * room",
+            "bytes <= 3_000 * room",
         )],
         by: By::Scenario("catch_up::renewals_of_many_locks_pass_a_thin_link"),
     },
@@ -108,8 +104,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["D3"],
         patches: &[(
             "core/src/data/store/pulls.rs",
-            "const PATIENCE: Duration = Duration::from_secs(30);",
-            "const PATIENCE: Duration = Duration::ZERO;",
+            "missing.patient_until = cx.now + PATIENCE;",
+            "missing.patient_until = Time::ZERO;",
         )],
         by: By::Scenario("catch_up::many_maps_cross_a_thin_link_once"),
     },
