@@ -5,5 +5,6 @@ pub mod broadcast;
 #[doc(alias("eventually consistent", "last write wins", "anti-entropy", "TTL"))]
 pub mod kv;
 pub(crate) mod query;
+pub(crate) mod startup;
 #[doc(alias("member map", "eventually consistent"))]
 pub mod store;

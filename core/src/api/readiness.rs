@@ -1,12 +1,13 @@
 //! The result of a readiness check. Plain data.
 
 use core::fmt;
+use core::net::SocketAddr;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::api::status::Reason;
-use crate::base::id::Slot;
+use crate::base::id::{NodeId, Slot};
 
 /// The result of a readiness check, for readiness probes and rolling restarts.
 ///
@@ -32,7 +33,7 @@ pub enum Readiness {
     /// named voters, and has not reached any yet.
     MetNobody,
     /// The initial KV sync is in progress ([`Keys::is_complete`](crate::kv::Keys::is_complete)). Stopping
-    /// other members now could lose keys.
+    /// other members now could lose keys. [`Node::sync_wait`](crate::Node::sync_wait) tells what it waits for.
     LacksKeys,
     /// The driver has not confirmed a write to this slot for ten seconds, although a setting requires a disk.
     /// See [`Notice::Unstored`](crate::Notice::Unstored). A voter with `election.durable` also reports this
@@ -56,6 +57,39 @@ pub enum Readiness {
     BadLink,
     /// The member is still fetching the [member maps](crate::store), for at most ten probe intervals.
     LacksMaps,
+}
+
+/// What the initial KV sync is waiting for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum SyncWait {
+    /// The keys of a member that has responded recently.
+    Fetching {
+        /// The member.
+        member: NodeId,
+    },
+    /// A live member that probably has the keys, but has not responded to the requests for them.
+    SilentSource {
+        /// The member.
+        member: NodeId,
+    },
+    /// A member that withholds the keys from its disk until its roster is verified.
+    Withheld {
+        /// The member.
+        member: NodeId,
+    },
+    /// Room in a cluster that has `members_max` members.
+    Refused {
+        /// The seed that has refused the join.
+        seed: SocketAddr,
+    },
+    /// A seed that has not responded, and may lead to members with keys.
+    SilentSeed {
+        /// Its address.
+        seed: SocketAddr,
+    },
+    /// Members that may still appear with keys, although no known member is synced. Every new cluster waits so.
+    OtherMembers,
 }
 
 impl Readiness {

@@ -31,7 +31,7 @@ struct Progress {
 impl Progress {
     fn of(node: &Node) -> Self {
         let quorum = node.quorum().quorum;
-        let may_publish = node.membership().peers().may_publish().is_ok();
+        let may_publish = node.membership().peers().has_joined_or_is_alone();
         Self {
             phase: node.phase(),
             may_publish,

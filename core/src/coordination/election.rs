@@ -438,7 +438,7 @@ impl Election {
         let inputs = Inputs {
             view: peers.version(),
             phase: peers.phase(),
-            has_joined: peers.may_publish().is_ok(),
+            has_joined: peers.has_joined_or_is_alone(),
             quorum_state,
             roster: local.roster_ref.verified_version(),
             generation: local.roster_ref.known_generation(),

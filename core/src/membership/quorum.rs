@@ -157,7 +157,7 @@ impl Quorum {
         let inputs = Inputs {
             view: peers.version(),
             phase: peers.phase(),
-            has_joined: peers.may_publish().is_ok(),
+            has_joined: peers.has_joined_or_is_alone(),
             has_converged: peers.has_converged(),
             is_isolated: peers.is_isolated(cx),
             is_dormant: peers.is_dormant(),
@@ -177,7 +177,7 @@ impl Quorum {
     fn update_state(&mut self, timed_out: bool, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let before = self.state.unwrap_or_else(|| {
             // This is the first roster. Until now, a node that had joined counted as up.
-            let was_up = peers.has_converged() && peers.may_publish().is_ok();
+            let was_up = peers.has_converged() && peers.has_joined_or_is_alone();
             if was_up { QuorumState::Up } else { QuorumState::NotInQuorum }
         });
 
@@ -235,7 +235,7 @@ impl Quorum {
         let Some(roster) = local.roster.as_ref().filter(|roster| roster.rule != Rule::Always) else {
             return (true, Reason::Open);
         };
-        if peers.may_publish().is_err() {
+        if !peers.has_joined_or_is_alone() {
             return (false, Reason::NotJoined);
         }
         if local.roster_ref.is_unverified() {

@@ -80,6 +80,7 @@ impl Node {
             extended,
             roots,
             kv,
+            needs_silent_seeds: subsystems.upper.needs_silent_seeds(),
             out,
             stats,
             link,

@@ -8,7 +8,7 @@ use crate::membership::swim::BadLink;
 use crate::node::Node;
 use crate::wire::Capability;
 
-pub use crate::api::readiness::Readiness;
+pub use crate::api::readiness::{Readiness, SyncWait};
 
 /// A member counts as lagging once it has been catching up for this long.
 const LAGGING_AFTER: Duration = Duration::from_secs(10);
@@ -111,6 +111,13 @@ impl Node {
     #[must_use]
     pub fn readiness(&self, now: Time) -> Readiness {
         self.subsystems.readiness(self.config(), self.now(), now)
+    }
+
+    /// Returns what the initial KV sync is waiting for, or `None` unless it is in progress.
+    #[must_use]
+    pub fn sync_wait(&self, now: Time) -> Option<SyncWait> {
+        let upper = self.subsystems.upper.get();
+        upper.startup.cause(upper.kv.prospects(self.subsystems.membership.peers(), now), self.config(), now)
     }
 }
 

@@ -491,6 +491,7 @@ pub(crate) fn with_link<R>(
         config,
         roots: [0; crate::transport::reconcile::TABLES],
         kv: crate::wire::KvSummary::Absent,
+        needs_silent_seeds: false,
         out: &mut out,
         stats: &mut stats,
         link: &mut link,

@@ -30,6 +30,8 @@ pub(crate) struct Ctx<'a> {
     pub(crate) roots: [u64; TABLES],
     /// The root hash and sync state of the KV store, as advertised at the start of the call.
     pub(crate) kv: KvSummary,
+    /// Whether the seeds that have not responded must be retried, even after the join.
+    pub(crate) needs_silent_seeds: bool,
     pub(crate) out: &'a mut Outbox,
     pub(crate) stats: &'a mut Stats,
     pub(crate) link: &'a mut Link,
@@ -149,9 +151,13 @@ pub(crate) enum Signal {
     /// The node has stopped.
     Stopped,
     /// The first datagram from another process of the cluster has arrived since the node started.
-    FirstContact,
+    FirstDatagram,
     /// A seed has answered its first Join, after this node has joined through another member.
     LateSeed(NodeId),
+    /// This seed has refused the join, because its cluster is full.
+    JoinRefused(SocketAddr),
+    /// A member that has reached no other member has been given seeds.
+    SeedsAdded,
     /// A member that was Down is live again, so its tables may differ from the local ones.
     MemberBack,
     /// This node has its first copy of the registers, which its member record must advertise.

@@ -59,11 +59,6 @@ impl KvSummary {
         if root == 0 && is_complete { Self::Unused } else { Self::Root { root, is_complete } }
     }
 
-    /// Whether the store is waiting for the end of its initial sync.
-    pub(crate) const fn is_syncing(self) -> bool {
-        matches!(self, Self::Root { is_complete: false, .. })
-    }
-
     /// Returns the `kv` field for a ping.
     pub(crate) const fn for_ping(self) -> Option<u64> {
         match self {

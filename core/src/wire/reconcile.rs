@@ -13,6 +13,29 @@ use crate::base::id::NodeId;
 /// The bits of a prefix that select one of the sixteen sub-ranges.
 const BITS_PER_LEVEL: u8 = 4;
 
+/// The values of a message's credit that have a meaning of their own in the KV store's initial sync (rules D12 and
+/// D18). No configuration grants them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u32)]
+pub(crate) enum SyncCredit {
+    /// Marks the summary of a synced member. No item fits into this credit, so the exchange ends there.
+    Synced = 0,
+    /// Marks the summary of a member that is still syncing.
+    Syncing = 1,
+    /// No description fits into this credit, so the receiver responds only with its summary.
+    Summary = 2,
+    /// Marks a comparison whose fingerprints only select a response.
+    Describe = u32::MAX,
+}
+
+impl SyncCredit {
+    pub(crate) fn of(credit: u32) -> Option<Self> {
+        [Self::Synced, Self::Syncing, Self::Summary, Self::Describe]
+            .into_iter()
+            .find(|it| *it as u32 == credit)
+    }
+}
+
 /// A range of the key space: all positions that start with the first `4 · depth` bits of `prefix`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyRange {

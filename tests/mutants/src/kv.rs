@@ -85,15 +85,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-newcomer-ignores-its-silent-seeds",
         checks: &["CK10"],
         patches: &[
-            ("core/src/data/kv/initial_sync.rs", "if peers.has_silent_seeds() {", "if false {"),
-            ("core/src/membership/swim/lifecycle/join.rs", "if !cx.kv.is_syncing() {", "if true {"),
+            ("core/src/data/kv/initial_sync.rs", "peers.silent_seed()", "None"),
+            ("core/src/membership/swim/lifecycle/join.rs", "if !cx.needs_silent_seeds {", "if true {"),
         ],
         by: By::SmallSweep,
     },
     Mutant {
         name: "a-joiner-is-ready-without-the-maps",
         checks: &["D12"],
-        patches: &[("core/src/node/subsystems/readiness.rs", "!self.upper.get().store.is_synced()", "false")],
+        patches: &[("core/src/node/subsystems/readiness.rs", "Readiness::LacksMaps", "Readiness::Ready")],
         by: By::Unit(
             "data::store::tests::arrivals::joiner_is_ready_only_with_all_maps_even_if_they_never_stop_changing",
         ),

@@ -179,7 +179,7 @@ impl Services<'_> {
         let quorum = &self.quorum;
         let expects_roster = quorum.is_bootstrapping()
             || quorum.rosters.require_leases().is_ok()
-            || self.membership.peers().may_publish().is_err();
+            || !self.membership.peers().has_joined_or_is_alone();
 
         let is_recent = cx.now < procedure.started_at + cx.config.election.lease * MAJORITY_WAIT_LEASES;
         let missing_majority = || is_recent.then(|| "no majority of the voters is up".into());

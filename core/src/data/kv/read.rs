@@ -155,11 +155,6 @@ impl<'a> Keys<'a> {
         self.kv.completeness.is_complete()
     }
 
-    /// Whether the initial sync has not started, because this member has reached none of its expected peers.
-    pub(crate) const fn awaits_first_contact(self) -> bool {
-        self.kv.awaits_first_contact()
-    }
-
     /// Returns the number of other members whose release has no KV store.
     #[must_use]
     pub fn members_without(self) -> usize {
@@ -167,7 +162,7 @@ impl<'a> Keys<'a> {
         peers.receivers().filter(|id| !peers.keeps_kv(*id)).count()
     }
 
-    /// Returns whether this node has a KV store. It is false only when emulating an older release.
+    /// Returns whether this node has a KV store. It is false without the data layer, or when emulating an older release.
     #[doc(hidden)]
     #[must_use]
     pub const fn is_kept(self) -> bool {

@@ -157,7 +157,7 @@ impl Kv {
                 .retain(|key| self.table.get(key.as_str()).is_some() || self.evicted.find(key).is_some());
         }
 
-        if self.unsent.keys.is_empty() || peers.may_publish().is_err() {
+        if self.unsent.keys.is_empty() || !peers.has_joined_or_is_alone() {
             return;
         }
         if peers.receivers().next().is_none() {

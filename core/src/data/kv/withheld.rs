@@ -55,11 +55,14 @@ impl Kv {
             .map_or(!theirs.is_unverified(), |local| theirs.is_verified || local.shares_withheld_with(theirs))
     }
 
-    /// Whether this node has started with an empty disk, and a member may be withholding the cluster's keys
-    /// from it. A conditional write could then replace one of those keys.
-    pub(super) fn awaits_withheld(&self, peers: Peers<'_>) -> bool {
+    /// Returns a member that may be withholding the cluster's keys, if this node has started with an empty disk.
+    /// A conditional write could then replace one of those keys.
+    pub(super) fn withholder(&self, peers: Peers<'_>) -> Option<NodeId> {
         let is_empty = !self.disk.is_restored && !peers.roster_ref(self.me).is_some();
-        is_empty && peers.live_roster_refs().any(|(id, theirs)| theirs.is_unverified() && peers.keeps_kv(id))
+        let mut members = peers.live_roster_refs();
+        let (id, _) =
+            members.find(|(id, theirs)| is_empty && theirs.is_unverified() && peers.keeps_kv(*id))?;
+        Some(id)
     }
 
     /// Returns the number of withheld values.

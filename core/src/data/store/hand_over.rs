@@ -47,7 +47,10 @@ impl Store {
 
         for (owner, replica) in &self.maps {
             let is_relied_on = replica.confirmed_at.is_some_and(|at| cx.now.since(at) < retention);
-            if (*owner == self.me || is_relied_on) && replica.map.version > 0 && peers.may_publish().is_ok() {
+            if (*owner == self.me || is_relied_on)
+                && replica.map.version > 0
+                && peers.has_joined_or_is_alone()
+            {
                 unconfirmed.insert(*owner, replica.map.version);
             }
         }

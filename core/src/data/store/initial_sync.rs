@@ -30,29 +30,16 @@ use crate::wire::{
     self, COMPARE_RANGE_BYTES, Compare, KeyRange, MapVersion, RECONCILE_BYTES, Reconcile, SUB_RANGES, Want,
 };
 
-/// The sync ends after this many probe intervals, even if maps are missing.
-const TIMEOUT_PERIODS: u32 = 10;
-
 /// The partner is replaced after this many rounds without a response.
 const UNANSWERED_ROUNDS_MAX: u8 = 3;
 
 /// No range has this fingerprint, so the partner describes each range for which it is sent.
 const UNKNOWN: u64 = 1;
 
-/// The progress of the initial sync.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum InitialSync {
-    /// No partner is known yet. The initial sync of the KV store chooses it.
-    NotStarted,
-    Running(Box<Checklist>),
-    Done,
-}
-
 /// What remains to be learned and fetched.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Checklist {
     partner: NodeId,
-    deadline: Time,
     unanswered_rounds: u8,
     /// The ranges of owners that the partner has not described.
     open_ranges: BTreeSet<KeyRange>,
@@ -183,25 +170,14 @@ impl Checklist {
 }
 
 impl Store {
-    /// Whether this member has the maps that its partner had, or has stopped waiting for them.
-    pub(crate) const fn is_synced(&self) -> bool {
-        matches!(self.initial_sync, InitialSync::Done)
+    pub(crate) const fn is_syncing(&self) -> bool {
+        self.initial_sync.is_some()
     }
 
-    /// Repeats the sync, because a member that was alone has been given seeds (rule D16).
-    pub(crate) fn restart_sync(&mut self) {
-        self.initial_sync = InitialSync::NotStarted;
-    }
-
-    /// Starts the sync with this member, or with a random one. Has no effect after the first call.
+    /// Starts the sync with this member, or with a random one.
     pub(crate) fn start_sync(&mut self, partner: Option<NodeId>, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        if !matches!(self.initial_sync, InitialSync::NotStarted) {
-            return;
-        }
-
-        self.initial_sync = InitialSync::Running(Box::new(Checklist {
+        self.initial_sync = Some(Box::new(Checklist {
             partner: partner.unwrap_or(NodeId::NOBODY),
-            deadline: cx.now + cx.config.membership.probe_interval * TIMEOUT_PERIODS,
             unanswered_rounds: 0,
             open_ranges: sub_ranges(KeyRange::ROOT).collect(),
             listed: BTreeSet::new(),
@@ -214,18 +190,18 @@ impl Store {
     }
 
     pub(super) fn send_sync_round(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let InitialSync::Running(checklist) = &mut self.initial_sync else { return };
+        let Some(checklist) = &mut self.initial_sync else { return };
 
         let current = peers.receiver(checklist.partner).map(|addr| Peer { id: checklist.partner, addr });
         let partner = current
             .filter(|_| checklist.unanswered_rounds < UNANSWERED_ROUNDS_MAX)
             .or_else(|| peers.random_peer(&mut self.rng, |id| peers.has_data(id)));
-        let Some(partner) = partner.filter(|_| cx.now < checklist.deadline) else { return self.end_sync() };
+        let Some(partner) = partner else { return self.cancel_sync() };
 
         let settings = &cx.config.membership;
         let pause = Backoff::new(settings.reconcile_interval, settings.probe_interval);
         let due = cx.now + pause.nth(checklist.unanswered_rounds.min(8));
-        self.deadlines.arm(Timer::Sync, due.min(checklist.deadline), cx.now);
+        self.deadlines.arm(Timer::Sync, due, cx.now);
 
         checklist.partner = partner.id;
         checklist.send(partner, peers, cx);
@@ -233,7 +209,7 @@ impl Store {
 
     /// Handles a message that describes the partner's maps. Returns false for any other message.
     pub(super) fn on_description(&mut self, message: &Reconcile<'_>, cx: &Ctx<'_>) -> bool {
-        let InitialSync::Running(checklist) = &mut self.initial_sync else { return false };
+        let Some(checklist) = &mut self.initial_sync else { return false };
         if !checklist.on_description(message, cx.config.membership.members_max as usize + SUB_RANGES) {
             return false;
         }
@@ -245,7 +221,7 @@ impl Store {
 
     /// Records that a member has this version of a map.
     pub(super) fn on_offered(&mut self, map_version: MapVersion, peers: Peers<'_>) {
-        let InitialSync::Running(checklist) = &mut self.initial_sync else { return };
+        let Some(checklist) = &mut self.initial_sync else { return };
 
         // The version is requested again if the owner's record has not arrived yet, or is outdated.
         if peers.store_epoch_of(map_version.owner).is_some_and(|epoch| epoch >= map_version.epoch) {
@@ -258,7 +234,7 @@ impl Store {
 
     /// Ends the sync if nothing remains. Called at the end of each event.
     pub(crate) fn try_end_sync(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let InitialSync::Running(checklist) = &self.initial_sync else { return };
+        let Some(checklist) = &self.initial_sync else { return };
         if !checklist.open_ranges.is_empty() || !peers.knows_cluster() {
             return;
         }
@@ -286,14 +262,19 @@ impl Store {
             && !checklist.listed.iter().any(is_awaited)
             && !checklist.offered.iter().any(is_missing)
         {
-            self.end_sync();
+            self.cancel_sync();
         }
     }
 
-    fn end_sync(&mut self) {
-        self.initial_sync = InitialSync::Done;
-        self.deadlines.cancel(Timer::Sync);
+    /// Ends the sync, even if maps are missing, and notifies the application.
+    pub(crate) fn complete_sync(&mut self) {
+        self.cancel_sync();
         self.must_notify_synced = true;
+    }
+
+    pub(crate) fn cancel_sync(&mut self) {
+        self.initial_sync = None;
+        self.deadlines.cancel(Timer::Sync);
     }
 }
 
@@ -306,7 +287,6 @@ mod tests {
         let range = KeyRange::ROOT.child(3);
         let checklist = Checklist {
             partner: NodeId(1),
-            deadline: Time::MAX,
             unanswered_rounds: 1,
             open_ranges: BTreeSet::from([range.child(5)]),
             listed: BTreeSet::new(),

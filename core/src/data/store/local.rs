@@ -170,7 +170,7 @@ impl Store {
     /// event (rule D3).
     pub(crate) fn flush(&mut self, flow: DeliveryProgress, peers: Peers<'_>, cx: &Ctx<'_>) {
         let Some(replica) = self.maps.get(&self.me) else { return };
-        if !self.has_unsent() || peers.may_publish().is_err() {
+        if !self.has_unsent() || !peers.has_joined_or_is_alone() {
             return;
         }
         if peers.receivers().next().is_none() {

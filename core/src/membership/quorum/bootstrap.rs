@@ -165,7 +165,7 @@ impl Quorum {
             return self.deadlines.cancel(Timer::FirstRoster);
         };
 
-        let inputs = Some((peers.version(), peers.may_publish().is_ok()));
+        let inputs = Some((peers.version(), peers.has_joined_or_is_alone()));
         if core::mem::replace(&mut bootstrap.inputs, inputs) != inputs {
             let role = self.role(&bootstrap, peers, cx.now);
             if core::mem::replace(&mut bootstrap.role, role) != role {
@@ -320,7 +320,7 @@ impl Quorum {
     /// Whether a voter runs, and would remain a founder through a crash (rule E33).
     fn is_running(&self, id: NodeId, peers: Peers<'_>) -> bool {
         let is_up =
-            (id == self.rosters.local.me && peers.may_publish().is_ok()) || peers.voter_addr(id).is_some();
+            (id == self.rosters.local.me && peers.has_joined_or_is_alone()) || peers.voter_addr(id).is_some();
         is_up && !peers.supports(id, Capability::HasUnstoredBoot)
     }
 }

@@ -83,7 +83,7 @@ impl<'a> View<'a> {
 
         Some(if peers.phase() != Phase::Running {
             Reason::NotRunning
-        } else if peers.may_publish().is_err() {
+        } else if !peers.has_joined_or_is_alone() {
             Reason::NotJoined
         } else if self.quorum.rosters.is_fetching_first_roster() {
             Reason::UnknownRoster

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::lifecycle::join_targets::Company;
+use super::lifecycle::join_targets::ExpectedVoters;
 use super::lifecycle::join_targets::ensure_reachable;
 use super::rules::Claim;
 use super::table::Update;
@@ -193,18 +193,20 @@ impl Membership {
     /// Records the named voters. They prove that a cluster exists, even if no lookup finds it.
     pub(crate) fn expect_voters(&mut self, voters: &[NodeId]) {
         let me = self.members.local.id;
-        self.join_targets.company = match self.join_targets.company {
-            Company::Lost => Company::Lost,
-            _ if voters.iter().all(|id| *id == me) => Company::Unknown,
-            _ if voters.contains(&me) => Company::FellowVoters,
-            Company::Unknown | Company::Voters | Company::FellowVoters => Company::Voters,
+        self.join_targets.expected_voters = match self.join_targets.expected_voters {
+            ExpectedVoters::DeclaredLost => ExpectedVoters::DeclaredLost,
+            _ if voters.iter().all(|id| *id == me) => ExpectedVoters::None,
+            _ if voters.contains(&me) => ExpectedVoters::IncludingSelf,
+            ExpectedVoters::None | ExpectedVoters::Others | ExpectedVoters::IncludingSelf => {
+                ExpectedVoters::Others
+            }
         };
     }
 
     /// Lets this process act as a member although it has reached none of its seeds, which it keeps trying.
     /// This is not stored, because a backup of it could lead beside the regrown cluster (rule E17).
     pub(crate) const fn stand_alone(&mut self) {
-        self.join_targets.company = Company::Lost;
+        self.join_targets.expected_voters = ExpectedVoters::DeclaredLost;
     }
 
     /// Starts the periodic tasks, once this node has claimed its id.

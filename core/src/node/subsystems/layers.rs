@@ -194,7 +194,7 @@ pub(super) trait DataLayer: Sync + RefUnwindSafe {
     fn discard_withheld(&self, upper: &mut UpperLayers, cx: &mut Ctx<'_>) {}
 
     /// Starts and ends the initial syncs of the KV store and the maps.
-    fn advance_sync(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}
+    fn advance_startup(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}
 
     /// Passes received broadcasts to the maps, the KV store and the queries, and broadcasts the local writes.
     fn exchange_payloads(&self, node: &mut Subsystems, cx: &mut Ctx<'_>) {}

@@ -10,6 +10,7 @@ use crate::api::status::QuorumState;
 use crate::base::id::{MemberState, NodeId, Slot};
 use crate::base::limits::FAILURE_REPORTS_MAX;
 use crate::base::time::Time;
+use crate::data::startup::Stage;
 
 /// The number of probe intervals without traffic that count as isolation if `isolation_periods` is 0.
 const DEFAULT_ISOLATION_PERIODS: u8 = 4;
@@ -57,13 +58,11 @@ impl Subsystems {
         if self.upper.get().quorum.lacks_named_voters(self.membership.peers()) {
             return Readiness::MetNobody;
         }
-        match self.upper.get().kv.keys(&self.membership, last_event) {
-            keys if keys.is_complete() && !self.upper.get().store.is_synced() => Readiness::LacksMaps,
-            keys if keys.is_complete() || !self.layers.has_data() => {
-                self.voter_readiness(config, last_event, now)
-            }
-            keys if keys.awaits_first_contact() => Readiness::MetNobody,
-            _ => Readiness::LacksKeys,
+        match self.upper.get().startup.stage() {
+            Stage::Seeking => Readiness::MetNobody,
+            Stage::Keys { .. } => Readiness::LacksKeys,
+            Stage::Maps => Readiness::LacksMaps,
+            Stage::Stopped | Stage::Synced => self.voter_readiness(config, last_event, now),
         }
     }
 

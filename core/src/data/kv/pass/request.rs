@@ -6,12 +6,9 @@ use crate::api::config::Config;
 use crate::base::id::NodeId;
 use crate::transport::context::Ctx;
 use crate::transport::reconcile::{KV_RECENT, Peer, position};
-use crate::wire::{self, COMPARE_RANGE_BYTES, Compare, KeyRange, RECONCILE_BYTES, SUB_RANGES, Want};
-
-/// Marks a comparison whose fingerprints only select a response. No configuration grants this credit.
-pub(super) const CREDIT_DESCRIBE: u32 = u32::MAX;
-/// No description fits into this credit, so the receiver responds only with its summary.
-pub(super) const CREDIT_SUMMARY: u32 = 2;
+use crate::wire::{
+    self, COMPARE_RANGE_BYTES, Compare, KeyRange, RECONCILE_BYTES, SUB_RANGES, SyncCredit, Want,
+};
 
 /// Real fingerprints are even, so this one makes the receiver describe a range.
 pub(super) const DESCRIBE: u64 = 1;
@@ -126,18 +123,18 @@ impl Request {
         // The receiver handles a datagram in one step, so it lists exactly the versions that it sends.
         for ids in self.changing_keys.chunks(self.changing_keys_per_datagram()) {
             let leaf = |id: &NodeId| (KeyRange::leaf(position(*id)), [DESCRIBE; SUB_RANGES]);
-            send_datagram(&ids.iter().map(leaf).collect::<Vec<_>>(), ids, CREDIT_DESCRIBE, to, cx);
+            send_datagram(&ids.iter().map(leaf).collect::<Vec<_>>(), ids, SyncCredit::Describe, to, cx);
         }
         for ids in self.keys.chunks(self.room / ID_BYTES) {
-            send_datagram(&[], ids, CREDIT_DESCRIBE, to, cx);
+            send_datagram(&[], ids, SyncCredit::Describe, to, cx);
         }
 
         // The root goes last, because it also requests the summary that ends the round.
         for ranges in self.ranges.chunks(self.room / COMPARE_RANGE_BYTES).rev() {
-            send_datagram(ranges, &[], CREDIT_DESCRIBE, to, cx);
+            send_datagram(ranges, &[], SyncCredit::Describe, to, cx);
         }
         if self.ranges.first().is_none_or(|(range, _)| *range != KeyRange::ROOT) {
-            send_datagram(&[(KeyRange::ROOT, [DESCRIBE; SUB_RANGES])], &[], CREDIT_SUMMARY, to, cx);
+            send_datagram(&[(KeyRange::ROOT, [DESCRIBE; SUB_RANGES])], &[], SyncCredit::Summary, to, cx);
         }
     }
 }
@@ -145,7 +142,7 @@ impl Request {
 fn send_datagram(
     ranges: &[(KeyRange, [u64; SUB_RANGES])],
     ids: &[NodeId],
-    credit: u32,
+    credit: SyncCredit,
     to: Peer,
     cx: &mut Ctx<'_>,
 ) {
@@ -155,12 +152,12 @@ fn send_datagram(
         for (range, parts) in ranges {
             wire::put_compare_range(&mut bytes, *range, parts);
         }
-        datagram.push(&Compare::of(KV_RECENT, credit, &bytes).into());
+        datagram.push(&Compare::of(KV_RECENT, credit as u32, &bytes).into());
     }
 
     if !ids.is_empty() {
         let bytes: Vec<u8> = ids.iter().flat_map(|id| id.0.to_le_bytes()).collect();
-        datagram.push(&Want::of(KV_RECENT, credit, &bytes).into());
+        datagram.push(&Want::of(KV_RECENT, credit as u32, &bytes).into());
     }
     datagram.send();
 }

@@ -33,7 +33,7 @@ impl Rosters {
         let local = &self.local;
         if !local.roster_ref.is_unverified()
             || peers.phase() != Phase::Running
-            || peers.may_publish().is_err()
+            || !peers.has_joined_or_is_alone()
         {
             return;
         }
@@ -112,7 +112,7 @@ impl Rosters {
     /// Whether this node has had time to learn the other members' rosters, and no fetch is in progress.
     fn knows_all_rosters(&self, peers: Peers<'_>) -> bool {
         let knows_all_members = peers.has_converged() || peers.others() == 0;
-        peers.may_publish().is_ok() && knows_all_members && self.fetch.is_none()
+        peers.has_joined_or_is_alone() && knows_all_members && self.fetch.is_none()
     }
 
     fn mark_verified(&mut self, peers: Peers<'_>) {

@@ -27,7 +27,7 @@ impl Membership {
         }
 
         self.join_targets.has_reached_member = true;
-        cx.signals.push(Signal::FirstContact);
+        cx.signals.push(Signal::FirstDatagram);
         self.finalise_rank(datagram, cx);
     }
 

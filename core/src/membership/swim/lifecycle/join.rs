@@ -45,9 +45,6 @@ const FIRST_REPEAT_DIVISOR: u32 = 16;
 /// A node with more seeds than this makes no quick repetitions.
 const REPEATED_SEEDS_MAX: usize = 8;
 
-/// A refusal counts for this many join intervals, which outlasts the loss of several Joins.
-const REFUSAL_INTERVALS: u32 = 20;
-
 /// Marks the cookie for the source of an introduction. Unlike that of a Join, its port is never temporary.
 const MAIN_PORT_MASK: u64 = 0x6d61_696e_706f_7274;
 
@@ -167,7 +164,7 @@ impl Membership {
     }
 
     fn contact_silent_seeds(&mut self, cx: &mut Ctx<'_>) {
-        if !cx.kv.is_syncing() {
+        if !cx.needs_silent_seeds {
             return;
         }
 
@@ -205,7 +202,7 @@ impl Membership {
         for addr in addrs.iter().filter(|addr| **addr != local) {
             self.send_join(*addr, 0, cx);
         }
-        let is_retried = !self.join_targets.joined || cx.kv.is_syncing();
+        let is_retried = !self.join_targets.joined || cx.needs_silent_seeds;
         if is_retried && self.members.deadlines.at(Timer::Join).is_none() {
             self.members.deadlines.arm(Timer::Join, cx.now + cx.config.membership.join_interval, cx.now);
         }
@@ -333,7 +330,7 @@ impl Membership {
             if !was_known {
                 self.join_targets.add_joiner(source.sender);
             }
-            self.first_contact(source.sender, cx);
+            self.on_joined(source.sender, cx);
         } else {
             self.members.reject_join(&source, join.record.boot(), cx);
         }
@@ -689,7 +686,7 @@ impl Membership {
             join_target.member = source.sender;
             join_target.awaits_join_echo = false;
         });
-        self.first_contact(source.sender, cx);
+        self.on_joined(source.sender, cx);
 
         if answer.members > 1 || self.members.cluster_size() > 2 {
             self.members.compare_with(source.sender, source.from, cx);
@@ -711,7 +708,7 @@ impl Membership {
 
         let JoinRefusal { members_max } = refusal;
         self.join_targets.update(addr, |join_target| join_target.tries = 0);
-        self.join_targets.refused_until = cx.now + cx.config.membership.join_interval * REFUSAL_INTERVALS;
+        cx.signals.push(Signal::JoinRefused(addr));
         if self.join_targets.take_refusal_notice(cx.now) {
             cx.out.notify(Notice::ClusterFull { addr, members_max });
         }
@@ -759,7 +756,7 @@ impl Membership {
     }
 
     /// Marks this node as joined at its first contact with a member since the start.
-    pub(in crate::membership::swim) fn first_contact(&mut self, via: NodeId, cx: &mut Ctx<'_>) {
+    pub(in crate::membership::swim) fn on_joined(&mut self, via: NodeId, cx: &mut Ctx<'_>) {
         if !self.join_targets.joined {
             self.join_targets.joined = true;
             self.members.deadlines.arm_by(Timer::Join, cx.now + cx.config.membership.join_interval, cx.now);
