@@ -30,7 +30,7 @@ use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
 use crate::transport::context::{Ctx, Signal};
 use crate::transport::reconcile::Peer;
-use crate::wire::{Accused, Ask, Claim, Datagram, Header, Holder, Message, NameState, Swim, Trust};
+use crate::wire::{Accused, Ask, Claim, Datagram, Header, Holder, Message, NameState, Record, Swim, Trust};
 use identity::{Answer, CHALLENGE_TIMEOUT, Reaction, Route, Step, UpdateWithBoot};
 use waiting::{Next, WaitContext, Waiting};
 
@@ -355,6 +355,9 @@ impl Membership {
             }
 
             match message {
+                Ok(Message::Swim(Swim::Join(join))) if is_own && self.note_own_seed(join.cookie) => {
+                    self.advance_id_wait(None, cx)
+                }
                 Ok(Message::Swim(Swim::Join(_))) if is_running_duplicate => {
                     self.respond_to_duplicate(header, from, len, cx)
                 }
@@ -373,6 +376,11 @@ impl Membership {
         if is_running_duplicate {
             self.respond_to_duplicate(header, from, len, cx);
         }
+    }
+
+    /// Stops waiting for a seed if a Join shows that it is an address of this process. Returns whether it does.
+    fn note_own_seed(&mut self, cookie: u64) -> bool {
+        self.join_targets.note_own_join(cookie, Record::trusted(&self.members.local.record()))
     }
 
     /// Reports another process that wants this node's id. This node's own datagrams, which a NAT can reflect,

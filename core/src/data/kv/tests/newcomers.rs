@@ -1,7 +1,11 @@
 //! New members that reach each other before they reach the cluster (rule D12).
 
+use core::net::SocketAddr;
+
 use super::*;
+use crate::api::readiness::SyncWait;
 use crate::base::id::NodeId;
+use crate::tests::lan::addr;
 
 /// Starts new members with all addresses as seeds, and returns whether one was ever ready without the key.
 fn is_ready_without_key(config: &Config, newcomers: u64, outage_millis: u64, loss_percent: usize) -> bool {
@@ -65,6 +69,7 @@ fn newcomers_that_a_full_cluster_refuses_wait_for_its_keys() {
     }
     lan.run(60_000);
     assert!(lan.nodes[&5].is_joined() && !lan.nodes[&5].kv().is_complete());
+    assert_eq!(lan.nodes[&5].sync_wait(lan.now), Some(SyncWait::Refused { seed: addr(1) }));
 
     for id in [3, 4] {
         lan.command(id, Command::Leave { within: Duration::from_secs(1) });
@@ -121,4 +126,57 @@ fn sync_times_out_with_a_warning_if_its_sources_are_reachable_only_indirectly() 
     assert!(!lan.nodes[&2].kv().is_complete(), "its source is directly reachable");
     assert!(lan.nodes[&3].kv().is_complete());
     assert!(lan.notices.contains(&(3, Notice::KvSyncTimedOut { source: NodeId(1) })));
+}
+
+// Rule D12.
+#[test]
+fn wait_for_a_silent_seed_counts_from_the_first_contact() {
+    let mut lan = Lan::with(0, &config());
+    for id in [2, 3] {
+        lan.start_with_seeds(id, boot(id, SECOND), &config(), &[]);
+    }
+    lan.run(15_000);
+
+    for id in [2, 3] {
+        lan.command(id, Command::Join { seeds: [1, 2, 3].map(addr).into() });
+    }
+    lan.run(11_500);
+    assert_eq!(lan.nodes[&2].sync_wait(lan.now), Some(SyncWait::SilentSeed { seed: addr(1) }));
+
+    lan.run(1_000);
+    assert!(lan.nodes[&2].kv().is_complete());
+}
+
+// Rule D16.
+#[test]
+fn lone_member_that_is_given_a_silent_seed_during_its_sync_keeps_waiting() {
+    let mut lan = lan(0);
+    lan.start_with_seeds(2, boot(2, SECOND), &config(), &[]);
+    lan.run(5_000);
+    lan.command(2, Command::Join { seeds: [addr(1)].into() });
+    lan.run(30_000);
+    assert!(!lan.nodes[&2].kv().is_complete());
+}
+
+/// Starts two members that are each among their own seeds, at `alias`. Returns what the first waits for after 5 s.
+fn wait_beside_alias(alias: [u8; 4], port: u16) -> Option<SyncWait> {
+    let mut lan = lan(0);
+    let alias = SocketAddr::from((alias, port));
+    lan.nat.insert(1, alias);
+    lan.spawn(2, addr(2), [addr(1)].into(), &config());
+    lan.spawn(1, addr(1), [alias, addr(2)].into(), &config());
+    lan.run(5_000);
+
+    // A new lookup replaces the addresses, but not what is known about them.
+    lan.command(1, Command::SetPeers([alias].into()));
+    lan.nodes[&1].sync_wait(lan.now)
+}
+
+// Rule D12.
+#[test]
+fn only_a_loopback_seed_with_the_members_port_counts_as_its_own_address() {
+    assert_eq!(wait_beside_alias([127, 0, 1, 1], 7), Some(SyncWait::OtherMembers));
+    for (ip, port) in [([127, 0, 1, 1], 8), ([10, 0, 0, 99], 7)] {
+        assert_eq!(wait_beside_alias(ip, port), Some(SyncWait::SilentSeed { seed: (ip, port).into() }));
+    }
 }

@@ -240,10 +240,12 @@ impl Membership {
             .update(to, |join_target| join_target.awaits_answer |= ![0, Join::TO_GROUP].contains(&cookie));
 
         let local = &self.members.local;
+        let own_addr_cookie = self.join_targets.own_addr_cookie(to, Record::trusted(&local.record()));
         let omits_addr = self.omits_learned_addr(to) || self.omits_configured_addr(to);
         let record = if omits_addr { local.record_at(UNKNOWN_ADDR) } else { local.record() };
         let cluster = &cx.config.cluster;
-        let join = Join { cookie, cluster, record: Record::trusted(&record) }.into();
+        let sent_cookie = own_addr_cookie.filter(|_| cookie == 0).unwrap_or(cookie);
+        let join = Join { cookie: sent_cookie, cluster, record: Record::trusted(&record) }.into();
 
         if self.join_targets.uses_new_port(to) {
             let bytes = cx.link.standalone_datagram(to, &join);
