@@ -9,8 +9,8 @@
 //!     ◄── the owners in each range, or its sub-ranges
 //! ```
 //!
-//! The lists of owners reveal lost responses. They omit a map that has changed ever since its first write, which
-//! is why all known members are asked for as well. Nothing shows that this request was lost or overtaken, so it is
+//! The lists of owners reveal lost responses. Before 0.1.9, they omit a map that has changed ever since its first
+//! write, which is why all known members are asked for as well. Nothing shows that this request was lost, so it is
 //! sent twice. Every release responds to these messages.
 
 use alloc::boxed::Box;
@@ -61,6 +61,12 @@ enum Repetition {
     NotPlanned,
     DueAt(Time),
     Sent,
+}
+
+/// Whether a message asks for the descriptions of an initial sync.
+pub(super) fn is_sync_request(message: &Reconcile<'_>) -> bool {
+    let Reconcile::Compare(compare) = message else { return false };
+    compare.ranges().any(|(_, parts)| parts.contains(&UNKNOWN))
 }
 
 fn sub_ranges(range: KeyRange) -> impl Iterator<Item = KeyRange> {

@@ -4,6 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use super::initial_sync::is_sync_request;
 use super::replica::Replica;
 use super::{Store, Timer};
 use crate::base::id::NodeId;
@@ -11,7 +12,7 @@ use crate::base::time::Time;
 use crate::membership::swim::Peers;
 use crate::transport::context::{Ctx, Signal};
 use crate::transport::link::DatagramWriter;
-use crate::transport::reconcile::{Peer, PushResult, Table};
+use crate::transport::reconcile::{Peer, PushResult, Table, Tree};
 use crate::wire::{Frontiers, MapVersion, Reconcile};
 
 impl Store {
@@ -39,8 +40,21 @@ impl Store {
 
         let is_confirmation = may_confirm && self.take_over_maps(from.id, message, cx);
         if is_confirmation || !self.is_handing_over() {
-            self.comparison.on_message(&self.maps, from, message, cx);
+            let changing = if is_sync_request(message) { self.changing_maps() } else { Tree::new() };
+            self.comparison.on_message_including(&changing, &self.maps, from, message, cx);
         }
+    }
+
+    /// Returns the fingerprints of the maps that anti-entropy omits, because they have changed ever since their
+    /// first write. A new member needs them too (rule D15).
+    fn changing_maps(&self) -> Tree {
+        let mut tree = Tree::new();
+        for (owner, _) in self.comparison.recent_changes().iter() {
+            if let Some(replica) = self.maps.get(&owner).filter(|_| self.comparison.leaf(owner).is_none()) {
+                tree.set(owner, Some(replica.map.fingerprint(owner)));
+            }
+        }
+        tree
     }
 
     /// Updates the fingerprints of the maps that have been unchanged for long enough.

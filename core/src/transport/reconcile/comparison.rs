@@ -113,6 +113,18 @@ impl Comparison {
         self.sync.on_message(&self.tree, table, from, message, cx)
     }
 
+    /// Handles a message as if anti-entropy also compared these `excluded` items.
+    pub(crate) fn on_message_including(
+        &mut self,
+        excluded: &Tree,
+        table: &impl Table,
+        from: Peer,
+        message: &Reconcile<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        self.sync.on_message(&Union(&self.tree, excluded), table, from, message, cx);
+    }
+
     /// Starts an exchange if one is due. `peer` picks a random member.
     pub(crate) fn on_tick(&mut self, peer: impl FnOnce() -> Option<Peer>, cx: &mut Ctx<'_>) {
         let due = self.sync.repeats_at().filter(|due| *due <= cx.now);

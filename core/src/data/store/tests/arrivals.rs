@@ -57,6 +57,23 @@ fn joiner_asks_again_for_a_busy_map_whose_offer_is_lost() {
 }
 
 #[test]
+fn partners_list_reveals_a_busy_map_whose_offers_are_all_lost() {
+    let mut lan = synced_lan(&config());
+    lan.put(1, "address", "x");
+    lan.run(100);
+
+    lan.dropped_kinds.push(Kind::Frontiers);
+    lan.start(boot(6, 1), &config());
+    lan.run(1_000);
+    assert_eq!(readiness(&lan, 6), Readiness::LacksMaps);
+
+    lan.dropped_kinds.clear();
+    lan.run(1_000);
+    assert_eq!(readiness(&lan, 6), Readiness::Ready);
+    assert_eq!(lan.nodes[&6].store().values("address").count(), 1);
+}
+
+#[test]
 #[ignore = "long"]
 fn simultaneous_joiners_do_not_count_each_other_as_the_older_members() {
     let mut config = config();
