@@ -99,6 +99,7 @@ struct Inputs {
     generation: Generation,
     is_confirmed: bool,
     is_impaired: bool,
+    is_syncing: bool,
 }
 
 /// The nodes whose majority grants the lease.
@@ -145,6 +146,8 @@ pub(crate) struct Election {
     lacks_quorum: bool,
     /// Whether a write of the registers is overdue, so that this node stands last (rule I13).
     pub(crate) is_impaired: bool,
+    /// Whether this node may still lack keys or member maps (rule E7).
+    pub(crate) is_syncing: bool,
     /// Whether this node may vote with its roster (rule E33).
     is_confirmed: bool,
     handovers: Handovers,
@@ -275,6 +278,7 @@ impl Election {
             candidacy: config.election.candidacy(),
             lacks_quorum: false,
             is_impaired: false,
+            is_syncing: false,
             is_confirmed: true,
             handovers: Handovers::default(),
             roll_call: None,
@@ -444,6 +448,7 @@ impl Election {
             generation: local.roster_ref.known_generation(),
             is_confirmed: rosters.may_vote(cx),
             is_impaired: self.is_impaired,
+            is_syncing: self.is_syncing && cx.config.election.mode == ElectionMode::Bully,
         };
         if self.inputs.replace(inputs) == Some(inputs) {
             return;
@@ -542,6 +547,9 @@ impl Election {
             }
         } else if self.candidacy.leads == 0 && !has_bully_wait_expired {
             self.deadlines.arm_by(Timer::Campaign, cx.now + cx.config.election.patience, cx.now);
+        } else if self.candidacy.leads == 0 && rival_token > 0 && self.is_syncing {
+            // The wait stays expired, so that this node leads as soon as it is synced or the leader is gone.
+            self.has_bully_wait_expired = true;
         } else if self.candidacy.leads <= rival_token {
             self.lead_with_new_token(cx);
         }

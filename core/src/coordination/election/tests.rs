@@ -101,6 +101,42 @@ fn bully_mode_elects_the_highest_ranked_member() {
     assert!(leader == 5 && third > second, "the next highest member takes over");
 }
 
+/// Returns a cluster whose leader has a key, and a higher candidate that cannot fetch the key.
+fn bully_cluster_with_unsynced_candidate() -> (Lan, u64) {
+    let mut lan = bully_cluster(3);
+    lan.run(5_000);
+    let (leader, _) = lan.leader();
+    lan.command(leader, Command::Kv([crate::Write::put("limit", "chosen")].into()));
+    lan.run(3_000);
+
+    lan.dropped_kinds.push(Kind::Publish);
+    lan.start(boot(200, 1), &config(ElectionMode::Bully));
+    lan.run(5_000);
+    assert_eq!(lan.leader().0, leader);
+    (lan, leader)
+}
+
+// Rule E7.
+#[test]
+fn bully_candidate_displaces_a_leader_as_soon_as_it_is_synced() {
+    let (mut lan, _) = bully_cluster_with_unsynced_candidate();
+    lan.dropped_kinds.clear();
+    while !lan.nodes[&200].readiness(lan.now).is_ready() {
+        assert_eq!(lan.nodes[&200].election().token(lan.now), None);
+        lan.run(1);
+    }
+    assert!(lan.nodes[&200].election().token(lan.now).is_some());
+}
+
+// Rule E7.
+#[test]
+fn unsynced_bully_candidate_leads_if_there_is_no_leader() {
+    let (mut lan, leader) = bully_cluster_with_unsynced_candidate();
+    lan.command(leader, Command::Leave { within: core::time::Duration::from_secs(1) });
+    lan.run(1_500);
+    assert!(lan.nodes[&200].election().token(lan.now).is_some() && !lan.nodes[&200].kv().is_complete());
+}
+
 #[test]
 fn bully_leader_keeps_leading_when_lower_ranked_members_join() {
     let mut lan = bully_cluster(1);
@@ -118,6 +154,8 @@ fn bully_leader_keeps_leading_when_lower_ranked_members_join() {
 #[test]
 fn priority_set_at_runtime_takes_precedence_over_the_member_id() {
     let mut lan = bully_cluster(4);
+    // Only a synced member displaces a leader.
+    lan.run(5_000);
     lan.command(2, Command::SetPriority(7));
     lan.run(2_000);
     assert_eq!(lan.leader().0, 2);

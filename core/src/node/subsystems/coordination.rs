@@ -390,7 +390,8 @@ impl Subsystems {
             upper.hand_over(successor, self.membership.peers(), cx);
         }
 
-        let UpperLayers { quorum, election, .. } = upper;
+        let UpperLayers { quorum, election, startup, .. } = upper;
+        election.is_syncing = startup.is_active();
         election.is_impaired = self.unconfirmed.has_stalled_registers(cx.config.election.lease, cx.now);
         let quorum_state = quorum.view(&self.membership).quorum_state();
         let peers = self.membership.peers();
