@@ -88,7 +88,8 @@ pub mod exports {
         ElectionConfig, ElectionMode, Expect, ExtendedConfig, ExtendedElectionConfig, FailureReport,
         Incarnation, Key, KeyId, Keyring, Layers, Member, MemberChange, MemberState, MembershipConfig,
         MessageId, Node, NodeId, Notice, Phase, PingId, Placement, Query, QuorumConfig, Readiness,
-        RegistersConfig, Rejected, Reply, Route, Slot, Stats, StoreConfig, Tags, Time, Version, Write,
+        RegistersConfig, Rejected, Reply, Route, Slot, Stats, StoreConfig, SyncWait, Tags, Time, Version,
+        Write,
     };
     #[doc(hidden)]
     pub use bruit_core::{Obituary, quorum::QuorumState as Standing};

@@ -5,7 +5,7 @@
 //! - It is running, and has either joined a cluster or started a new cluster without seeds.
 //! - It receives traffic from another member, unless all other known members have left.
 //! - It is in the quorum, if there is a roster.
-//! - It has completed the initial KV sync.
+//! - It has completed the initial sync of the KV store and the member maps.
 //! - Its roster is confirmed, if it is a voter.
 //! - It counts towards the majority of the registers, if they are in use and it is a voter.
 //!
@@ -14,10 +14,11 @@
 use std::time::Duration;
 
 use bruit_udp::core::quorum::Reason;
-use bruit_udp::core::{MemberState, Node, Readiness, Time};
+use bruit_udp::core::{MemberState, Node, Readiness, SyncWait, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::base::duration::{format_ms, millis};
+use crate::base::label::node_label;
 use crate::protocol::probation;
 use crate::protocol::warnings::HealthWarning;
 
@@ -47,6 +48,7 @@ impl HealthView {
                 "none of the expected members or named voters has been reached: check --join and --voters, and \
                  see the agent's log".to_owned()
             }
+            lacks_keys @ Readiness::LacksKeys => format!("{lacks_keys}: {}", sync_cause(node, now)),
             other => other.to_string(),
         };
         Self { healthy: false, reason }
@@ -63,6 +65,25 @@ impl HealthView {
     /// Formats the result as one human-readable line.
     pub(crate) fn text(&self) -> String {
         format!("{}: {}\n", if self.healthy { "healthy" } else { "not healthy" }, self.reason)
+    }
+}
+
+/// Says what the initial KV sync is waiting for.
+fn sync_cause(node: &Node, now: Time) -> String {
+    let name = |member| node_label(node, member);
+    match node.sync_wait(now) {
+        Some(SyncWait::Fetching { member }) => format!("fetching the keys from {}", name(member)),
+        Some(SyncWait::SilentSource { member }) => {
+            format!("{} is live, but has not sent its keys", name(member))
+        }
+        Some(SyncWait::Withheld { member }) => {
+            format!("{} withholds its keys until its roster is verified", name(member))
+        }
+        Some(SyncWait::Refused { seed }) => {
+            format!("the seed {seed} refuses the join, because its cluster is full (`members_max`)")
+        }
+        Some(SyncWait::SilentSeed { seed }) => format!("the seed {seed} has not responded"),
+        Some(_) | None => "no known member is synced; waiting for others".to_owned(),
     }
 }
 
