@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use bruit_core::{Broadcast, BroadcastConfig, MessageId, Time};
+use bruit_core::{Answer, Broadcast, BroadcastConfig, MessageId, Time};
 use bruit_sim::checks::Checks;
 use bruit_sim::{Delay, Index, Link, Loss, NetworkConfig, PairLink, Violation};
 
@@ -111,8 +111,9 @@ fn timely_percent_beside_slow_members(seed: u64, broadcast: BroadcastConfig) -> 
     // A rejected message counts as offered.
     let mut sent = Vec::new();
     for _ in 0..MESSAGES {
-        let result = group.submit(0, Broadcast::new("t", vec![0; 7_000]))?;
-        sent.extend(result.map(|id| (group.lan.sim.now(), id)));
+        if let Ok(Answer::Sent(id)) = group.submit(0, Broadcast::new("t", vec![0; 7_000]))? {
+            sent.push((group.lan.sim.now(), id));
+        }
         group.lan.sim.run_for(millis(10))?;
     }
     group.lan.sim.run_for(DEADLINE)?;
