@@ -3,15 +3,19 @@
 #![expect(clippy::wildcard_enum_match_arm, reason = "each test matches only a few variants")]
 
 mod experiments;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod floods;
 mod fragments;
 mod group;
 mod histories;
 mod hostile;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod isolation;
 mod losses;
 mod pushes;
 mod reach;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod relays;
 mod reports;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod restarts;

@@ -1,12 +1,20 @@
 //! The scenario tests of bruit.
+//!
+//! A module whose tests are all ignored is compiled only in the optimised profiles, which run them, and for clippy.
+
+// Some helpers serve only those modules.
+#![cfg_attr(all(debug_assertions, not(clippy)), allow(dead_code, unused_imports))]
 
 extern crate alloc;
 
 mod allocations;
 mod broadcast;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod catch_up;
 mod checkpoints;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod cluster;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod costs;
 mod determinism;
 mod directed;
@@ -15,16 +23,21 @@ mod documents;
 mod election;
 mod embedding;
 mod extended_config;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod failover;
 mod hash_ring;
 mod hostile;
 mod identity;
+mod ignored_tests;
 mod kv;
 mod layering;
 mod limits;
 mod membership;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod multicast;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod overload;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod own_app;
 mod partitions;
 mod progress;
@@ -33,11 +46,14 @@ mod registers;
 mod regressions;
 mod released;
 mod requests;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod rotation;
 mod sealed;
 mod services;
 mod settings;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod shards;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod store;
 mod support;
 mod sweep;

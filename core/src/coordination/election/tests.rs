@@ -1,11 +1,14 @@
 //! Election tests with a few nodes on a lossless network.
 
 mod lost_voters;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod model;
 mod procedures;
 mod recovery_model;
 mod slow;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod summary_model;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod timing_model;
 
 use std::vec::Vec;

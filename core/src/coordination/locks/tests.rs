@@ -1,5 +1,6 @@
 //! Lock tests with a few nodes on a lossless network.
 
+#[cfg(any(clippy, not(debug_assertions)))]
 mod model;
 mod renewals;
 mod restarts;

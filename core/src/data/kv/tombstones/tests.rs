@@ -1,3 +1,4 @@
+#[cfg(any(clippy, not(debug_assertions)))]
 mod model;
 
 use alloc::vec::Vec;

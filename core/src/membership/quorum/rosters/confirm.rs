@@ -246,5 +246,6 @@ impl Rosters {
 
 #[cfg(test)]
 mod tests {
+    #[cfg(any(clippy, not(debug_assertions)))]
     mod model;
 }

@@ -1,5 +1,6 @@
 //! Tests of the decisions about duplicate ids.
 
+#[cfg(any(clippy, not(debug_assertions)))]
 mod model;
 
 use super::*;
