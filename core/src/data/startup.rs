@@ -215,13 +215,11 @@ impl Startup {
 
     /// Postpones the timeout of the keys if any wait holds, and returns whether one does.
     fn extend(&mut self, prospects: Prospects, config: &Config, now: Time) -> bool {
-        self.due = self.waits(prospects, config, now).map(|(_, until)| until).max();
+        self.withheld = prospects.withholder.map(|member| (member, now)).or(self.withheld);
+        let end = self.waits(prospects, config, now).map(|(_, until)| until).max();
 
-        // The transfer needs its full time after the withholding, so the end of that must be seen soon.
-        if let Some(member) = prospects.withholder {
-            self.withheld = Some((member, now));
-            self.due = Some(now + config.membership.probe_interval);
-        }
+        // No input announces a change of the prospects, so they are collected again in each probe interval.
+        self.due = end.map(|end| end.min(now + config.membership.probe_interval));
         self.due.is_some()
     }
 

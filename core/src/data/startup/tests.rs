@@ -195,7 +195,10 @@ fn joined_world() -> World {
 #[test]
 fn transfer_has_its_full_time_after_the_withholding_ends() {
     let mut world = joined_world();
-    for input in [Input::ToggleWithholder, Input::Wait(39), Input::ToggleWithholder, Input::Wait(9)] {
+    let withholding = [Input::ToggleWithholder, Input::Wait(7), Input::ToggleWithholder];
+
+    // The withholding begins and ends during another wait.
+    for input in [Input::Refusal, Input::Wait(22)].into_iter().chain(withholding).chain([Input::Wait(9)]) {
         world.apply(input, &config());
     }
     assert!(world.startup.lacks_keys());

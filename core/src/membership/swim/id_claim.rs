@@ -355,7 +355,7 @@ impl Membership {
             }
 
             match message {
-                Ok(Message::Swim(Swim::Join(join))) if is_own && self.note_own_seed(join.cookie) => {
+                Ok(Message::Swim(Swim::Join(join))) if is_own && self.note_own_seed(join.cookie, from) => {
                     self.advance_id_wait(None, cx)
                 }
                 Ok(Message::Swim(Swim::Join(_))) if is_running_duplicate => {
@@ -379,8 +379,10 @@ impl Membership {
     }
 
     /// Stops waiting for a seed if a Join shows that it is an address of this process. Returns whether it does.
-    fn note_own_seed(&mut self, cookie: u64) -> bool {
-        self.join_targets.note_own_join(cookie, Record::trusted(&self.members.local.record()))
+    fn note_own_seed(&mut self, cookie: u64, from: SocketAddr) -> bool {
+        // A proxy on this host forwards from another port.
+        from.port() == self.members.local.addr.port()
+            && self.join_targets.note_own_join(cookie, Record::trusted(&self.members.local.record()))
     }
 
     /// Reports another process that wants this node's id. This node's own datagrams, which a NAT can reflect,
