@@ -82,8 +82,20 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["E3"],
         patches: &[(
             "core/src/coordination/election/waits.rs",
-            "(!has_ballot).then_some(now)",
-            "(!has_ballot && has_ballot).then_some(now)",
+            "(!knows_votes).then_some(now)",
+            "(!knows_votes && knows_votes).then_some(now)",
+        )],
+        by: By::Model(
+            "coordination::election::tests::recovery_model::lease_change::a_change_of_the_lease_gives_no_two_leaders_or_holders",
+        ),
+    },
+    Mutant {
+        name: "a-restart-ends-the-abstention-of-a-rejoin",
+        checks: &["E3"],
+        patches: &[(
+            "core/src/coordination/election/waits.rs",
+            "has_ballot && self.history.complete_for.is_some()",
+            "has_ballot",
         )],
         by: By::Model(
             "coordination::election::tests::recovery_model::lease_change::a_change_of_the_lease_gives_no_two_leaders_or_holders",

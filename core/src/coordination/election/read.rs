@@ -114,6 +114,14 @@ impl View<'_> {
         self.membership.peers().has_other_lease(member)
     }
 
+    /// Returns whether this node has seen a voter lead under a longer lease than its own. `false` does not prove
+    /// that no voter has done so.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_seen_longer_lease_used(self) -> bool {
+        self.election.waits.is_longer_lease_used()
+    }
+
     /// Whether a leader keeps renewing its lease without using this voter's votes.
     pub(crate) fn is_ignored(self, now: Time) -> bool {
         self.election.health.is_ignored(self.config.election.lease, now)

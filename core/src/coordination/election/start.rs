@@ -150,7 +150,7 @@ impl Election {
 
     /// Starts the period in which this voter abstains. The period begins when this process takes its id,
     /// because another process may have voted with the id until then (rule E3).
-    pub(crate) fn on_started(&mut self, epoch: u64, cx: &Ctx<'_>) {
+    pub(crate) fn on_started(&mut self, epoch: u64, cx: &mut Ctx<'_>) {
         let settings = &cx.config.election;
         let left_at = match core::mem::replace(&mut self.id_ownership, IdOwnership::Continuous) {
             IdOwnership::Left(at) => at,
@@ -175,6 +175,11 @@ impl Election {
         if !self.is_sole_voter() || absence > settings.lease * SAVED_SUMMARY_LEASES {
             self.waits.on_rejoined(cx.now);
             self.summary_store.reset();
+
+            // A restart must not resume the votes that the leave has saved. A greater ballot voids them (rule E25).
+            if self.summary_writes > 0 {
+                self.ballot.cover(0, 0, cx);
+            }
         }
     }
 

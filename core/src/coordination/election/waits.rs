@@ -203,6 +203,11 @@ impl Waits {
         self.longer.locks.filter(|_| self.longer.is_used || !are_histories_complete)
     }
 
+    /// Whether a voter has been seen to lead under a longer lease than the local one.
+    pub(super) const fn is_longer_lease_used(&self) -> bool {
+        self.longer.is_used
+    }
+
     /// Returns the abstention that this directory requires of a process that takes its id at `start`.
     fn own_abstention(&self, start: Time) -> Wait {
         let usual = Wait { until: start + self.local.grant(), cause: Cause::Start };
@@ -219,8 +224,10 @@ impl Waits {
 
     /// Starts the abstention when this process takes its id, because another process may have voted until then.
     pub(super) fn on_started(&mut self, has_ballot: bool, now: Time) {
-        // A disk with a ballot also has its lease, unless a release before 0.1.6 wrote it.
-        self.unknown_votes_before = (!has_ballot).then_some(now);
+        // A disk with a ballot also has its lease, unless a release before 0.1.6 wrote it. If its history is not
+        // complete, the previous process may have stopped while it outwaited the votes of a stand-in.
+        let knows_votes = has_ballot && self.history.complete_for.is_some();
+        self.unknown_votes_before = (!knows_votes).then_some(now);
         self.abstention = self.own_abstention(now);
         self.unchanged.0 = now;
     }

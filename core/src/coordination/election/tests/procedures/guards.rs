@@ -273,10 +273,11 @@ fn much_longer_lease_delays_only_a_voter_that_may_have_granted_it() {
 
     wipe(&mut cluster);
     assert!(has_leader(&mut cluster));
+    cluster.lan.run(10_000); // the new directory completes its history after five leases
     cluster.start([3], |start| start.config.election.lease = Duration::from_secs(600));
     assert!(has_leader(&mut cluster), "voter 2 has voted since its start");
     cluster.start([2], |_| {});
-    assert!(has_leader(&mut cluster), "its disk shows its lease");
+    assert!(has_leader(&mut cluster), "its disk shows all its votes");
 
     wipe(&mut cluster);
     assert!(!has_leader(&mut cluster), "it may have granted the longer lease");
@@ -286,17 +287,61 @@ fn much_longer_lease_delays_only_a_voter_that_may_have_granted_it() {
 
 // Rule E3.
 #[test]
-fn voter_that_rejoins_outwaits_a_longer_lease_of_a_stand_in() {
-    let mut cluster = Cluster::running(3);
-    cluster.lan.command(2, Command::Leave { within: Duration::from_secs(5) });
-    cluster.lan.run(15_000);
-    cluster.start([3], |start| start.config.election.lease = Duration::from_secs(30));
+fn voter_that_rejoins_outwaits_a_longer_lease_of_a_stand_in_even_if_it_restarts() {
+    for restarts in [false, true] {
+        let mut cluster = Cluster::running(3);
+        cluster.lan.command(2, Command::Leave { within: Duration::from_secs(5) });
+        cluster.lan.run(15_000);
+        cluster.start([3], |start| start.config.election.lease = Duration::from_secs(30));
 
-    cluster.lan.command(2, Command::Join { seeds: vec![addr(1)] });
-    cluster.lan.run(25_000);
-    assert!(cluster.leading_voters().is_empty());
+        cluster.lan.command(2, Command::Join { seeds: vec![addr(1)] });
+        cluster.lan.run(2_000);
+        if restarts {
+            cluster.start([2], |_| {});
+        }
+
+        cluster.lan.run(23_000);
+        assert!(cluster.leading_voters().is_empty(), "restarts: {restarts}");
+        cluster.lan.run(20_000);
+        assert_eq!(cluster.leading_voters().len(), 1, "restarts: {restarts}");
+    }
+}
+
+// Rules E3 and E25.
+#[test]
+fn incomplete_history_adds_no_wait_to_a_rolling_restart() {
+    let mut cluster = Cluster::running(3);
+    cluster.lan.stored.retain(|(id, ..)| *id != 2);
+    cluster.start([2], |_| {});
+    cluster.lan.run(8_000);
+
+    cluster.lan.command(2, Command::Leave { within: Duration::from_secs(5) });
+    cluster.lan.run(1_000);
+    cluster.start([2], |_| {});
+    cluster.lan.run(500);
+    let wait = |cluster: &Cluster| cluster.lan.nodes[&2].startup_wait(cluster.lan.now);
+    assert_eq!(wait(&cluster), None, "a graceful stop has saved its votes");
+
+    cluster.start([2], |_| {});
+    cluster.lan.run(500);
+    let remaining = wait(&cluster).expect("a crash has saved nothing").remaining;
+    assert!(remaining <= config(ElectionMode::Lease).election.grant(), "{remaining:?}");
+}
+
+// Rule E3.
+#[test]
+fn longer_lease_counts_as_used_only_once_a_voter_leads_under_it() {
+    let is_used = |cluster: &Cluster| cluster.lan.nodes[&1].election().has_seen_longer_lease_used();
+    let longer = |start: &mut Start| start.config.election.lease = Duration::from_secs(8);
+
+    let mut cluster = Cluster::running(3);
+    cluster.start([3], longer);
+    cluster.lan.run(12_000);
+    assert!(!is_used(&cluster));
+
+    cluster.start([2], longer);
     cluster.lan.run(20_000);
-    assert_eq!(cluster.leading_voters().len(), 1);
+    assert!(is_used(&cluster));
 }
 
 // Rule E28.

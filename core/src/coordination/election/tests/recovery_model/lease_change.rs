@@ -98,7 +98,6 @@ struct State {
     /// The ticks until the last lock of the long lease has expired.
     locked_for: u32,
     has_lost_directory: bool,
-    has_rejoined: bool,
     has_two_leaders: bool,
     has_two_holders: bool,
 }
@@ -197,7 +196,6 @@ impl World {
             Action::Rejoin => {
                 state.voters[0] = Voter { boot, ..state.absent.take().expect("the voter is absent") };
                 state.voters[0].waits.on_rejoined(NOW);
-                state.has_rejoined = true;
             }
             Action::Recover(survivor) => {
                 // The dropped voters have stopped, but the holders of their locks have not.
@@ -223,7 +221,6 @@ impl Model for World {
                 changes: 0,
                 locked_for: 0,
                 has_lost_directory: false,
-                has_rejoined: false,
                 has_two_leaders: false,
                 has_two_holders: false,
             };
@@ -249,10 +246,7 @@ impl Model for World {
         }
 
         for voter in voters() {
-            // A directory does not record that a stand-in may have voted, which is a known limit.
-            if !(voter == 0 && state.has_rejoined && state.voters[0].waits.abstains(NOW)) {
-                actions.extend([SHORT, LONG].map(|lease| Action::Restart { voter, lease }));
-            }
+            actions.extend([SHORT, LONG].map(|lease| Action::Restart { voter, lease }));
             actions.extend([Action::Replace(voter), Action::Recover(voter)]);
         }
         actions.push(Action::StartStandIn);
