@@ -26,6 +26,8 @@
 //! # Ok::<(), bruit_sim::scenario::ScenarioError>(())
 //! ```
 
+#[cfg(feature = "toml")]
+mod choices;
 mod idle_faults;
 mod rejections;
 mod run;
@@ -275,8 +277,9 @@ impl Scenario {
     /// Fails if a key is unknown or missing, or if a value is out of range.
     #[cfg(feature = "toml")]
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
-        let translated = without_preset_fast(text);
-        let text = translated.as_deref().unwrap_or(text);
+        let text = choices::respelled(text);
+        let translated = without_preset_fast(&text);
+        let text = translated.as_deref().unwrap_or(&text);
         let mut scenario: Self =
             toml::from_str(text).map_err(|error| ScenarioError(format_toml_error(text, &error)))?;
 

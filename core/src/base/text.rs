@@ -1,13 +1,14 @@
-//! Text helpers for the drivers: decoding files, parsing durations and escaping terminal output.
+//! Text helpers for the drivers: decoding files, parsing values and escaping terminal output.
 
 mod escape;
+mod values;
 
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
-use core::time::Duration;
 
 pub use escape::{abridged, escaped, escaped_lines, needs_escape, quoted};
+pub use values::{choice, duration, size};
 
 /// Decodes a text file, removes its byte-order mark and normalises line endings to `\n`.
 ///
@@ -64,46 +65,6 @@ fn normalize(text: &str) -> String {
     text.strip_prefix('\u{feff}').unwrap_or(text).replace("\r\n", "\n").replace('\r', "\n")
 }
 
-/// The duration units, each with its length in nanoseconds.
-const UNITS: [(&str, u64); 7] = [
-    ("ns", 1),
-    ("us", 1_000),
-    ("ms", 1_000_000),
-    ("s", 1_000_000_000),
-    ("m", 60_000_000_000),
-    ("h", 3_600_000_000_000),
-    ("d", 86_400_000_000_000),
-];
-
-/// Parses a duration: a number followed by ns, us, ms, s, m, h or d.
-///
-/// # Errors
-/// Fails on any other format, and on durations above 584 years.
-pub fn duration(text: &str) -> Result<Duration, String> {
-    let syntax_error =
-        || format!("{text:?} is not a duration: give a number and ns, us, ms, s, m, h or d, such as 500ms");
-
-    let trimmed = text.trim();
-    let digits = trimmed.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(syntax_error)?;
-    let (number, unit) = trimmed.split_at(digits);
-    let (_, nanos) = UNITS.iter().find(|(name, _)| *name == unit.trim()).ok_or_else(syntax_error)?;
-
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let whole: u64 = whole.parse().map_err(|_| syntax_error())?;
-    if fraction.contains('.') {
-        return Err(syntax_error());
-    }
-
-    // Digits after the 18th amount to less than a nanosecond in every unit.
-    let fraction = &fraction[..fraction.len().min(18)];
-    let digits = u32::try_from(fraction.len()).expect("the fraction has at most 18 digits");
-    let fraction: u64 = if fraction.is_empty() { 0 } else { fraction.parse().map_err(|_| syntax_error())? };
-    let fraction = u128::from(fraction) * u128::from(*nanos) / 10_u128.pow(digits);
-
-    let total = u128::from(whole) * u128::from(*nanos) + fraction;
-    u64::try_from(total).map(Duration::from_nanos).map_err(|_| format!("{text:?} is longer than 584 years"))
-}
-
 /// Joins names in the form `a, b and c`.
 pub(crate) fn join_names(names: &[String]) -> String {
     match names {
@@ -118,21 +79,6 @@ mod tests {
     use alloc::vec::Vec;
 
     use super::*;
-
-    #[test]
-    fn duration_parser_accepts_only_numbers_with_units() {
-        assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
-        assert_eq!(duration("2m"), Ok(Duration::from_secs(120)));
-        assert_eq!(duration("1.5m"), Ok(Duration::from_secs(90)));
-        assert_eq!(duration(" 10 s "), Ok(Duration::from_secs(10)));
-        assert_eq!(duration("1.s"), Ok(Duration::from_secs(1)));
-        assert_eq!(duration("1.00000000010000000000001s"), Ok(Duration::from_secs(1)));
-
-        for text in ["", "5", "s", "-1s", ".", ".s", ".5s", "1.2.3s", "1,5s"] {
-            assert!(duration(text).is_err(), "{text}");
-        }
-        assert!(duration("99999999999d").is_err());
-    }
 
     #[test]
     fn decoded_text_has_no_byte_order_mark_or_carriage_return() {

@@ -132,6 +132,7 @@ pub(crate) enum CliCommand {
     /// Example: `bruit completions bash > /etc/bash_completion.d/bruit`
     Completions {
         /// The shell.
+        #[arg(ignore_case = true)]
         shell: clap_complete::Shell,
     },
     /// Print a manual page, or write all pages to a directory.
@@ -195,6 +196,19 @@ mod tests {
     #[test]
     fn clap_definition_is_valid() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn every_choice_may_have_any_letter_case() {
+        fn check(command: &clap::Command) {
+            for arg in command.get_arguments().filter(|arg| arg.get_action().takes_values()) {
+                let is_choice = !arg.get_possible_values().is_empty();
+                assert!(!is_choice || arg.is_ignore_case_set(), "{}: {}", command.get_name(), arg.get_id());
+            }
+            command.get_subcommands().for_each(check);
+        }
+
+        check(&Cli::command());
     }
 
     #[test]

@@ -10,12 +10,13 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process;
+use std::time::Duration;
 
 use bruit_core::limits::NAME_BYTES_MAX;
 use bruit_core::{Config, Keyring};
 
 use crate::base::seed::{BadSeed, Seed, split_list};
-use crate::base::text::shortened;
+use crate::base::text::{shortened, span};
 use crate::disk::keyring::Keys;
 
 mod choices;
@@ -84,9 +85,9 @@ pub fn is_unknown_variable(name: &str) -> bool {
     name.starts_with("BRUIT_") && !is_from_kubernetes && !is_known
 }
 
-/// Returns the settings of the preset with this name.
+/// Returns the settings of the preset with this name, in any letter case.
 pub fn preset(name: &str, cluster: &str) -> Result<Config, String> {
-    match name {
+    match name.to_ascii_lowercase().as_str() {
         "lan" => Ok(Config::lan(cluster)),
         "fast" => Ok(Config::fast(cluster)),
         "wan" => Ok(Config::wan(cluster)),
@@ -100,12 +101,30 @@ pub fn preset(name: &str, cluster: &str) -> Result<Config, String> {
 /// Returns the `registers.timeout` that the preset with this name sets. `fast` keeps that of `lan`, because a shorter
 /// lease speeds up neither disks nor transfers.
 #[must_use]
-pub fn preset_register_timeout(name: &str) -> Option<std::time::Duration> {
-    (name == "fast").then_some(std::time::Duration::from_secs(10))
+pub fn preset_register_timeout(name: &str) -> Option<Duration> {
+    name.eq_ignore_ascii_case("fast").then_some(Duration::from_secs(10))
+}
+
+/// Returns a warning if the lease is so long that it is probably mistyped.
+#[doc(hidden)]
+#[must_use]
+pub fn lease_warning(config: &Config) -> Option<String> {
+    /// Four times the longest lease of a preset.
+    const PLAUSIBLE_LEASE_MAX: Duration = Duration::from_secs(60);
+
+    let lease = config.election.lease;
+    (lease > PLAUSIBLE_LEASE_MAX).then(|| {
+        format!(
+            "long lease: `election.lease` is {}, so a start of all voters or a later reduction can block locks for {} \
+             or more; if it is mistyped, follow docs/operations.md#reduce-the-lease-duration",
+            span(lease),
+            span(lease.saturating_mul(5))
+        )
+    })
 }
 
 /// Parses the term of lease renewals: a duration, or `off` for a whole lease.
-pub fn lease_term(text: &str) -> Result<Option<std::time::Duration>, String> {
+pub fn lease_term(text: &str) -> Result<Option<Duration>, String> {
     if text.trim().eq_ignore_ascii_case("off") {
         Ok(None)
     } else {
@@ -339,6 +358,12 @@ mod tests {
         assert!(refused(None, None, Some("")).contains("there is no key"));
         assert!(refused(Some("a"), None, Some(&key)).contains("both set"));
         assert!(!refused(None, None, Some(&key[1..])).contains(&key[1..9]));
+    }
+
+    #[test]
+    fn preset_in_another_letter_case_has_the_same_settings() {
+        assert_eq!(preset("Fast", "shop"), Ok(Config::fast("shop")));
+        assert_eq!(preset_register_timeout("Fast"), Some(Duration::from_secs(10)));
     }
 
     #[test]

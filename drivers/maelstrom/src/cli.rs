@@ -79,13 +79,13 @@ impl ValueEnum for WorkloadArg {
 struct NodeArgs {
     /// The Maelstrom workload. Required for sets, counters and lin-kv, because the node cannot infer the
     /// workload from a read request.
-    #[arg(short, long, value_enum, default_value = "broadcast")]
+    #[arg(short, long, value_enum, ignore_case = true, default_value = "broadcast")]
     workload: WorkloadArg,
     /// Where lin-kv stores its keys [default: registers].
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, ignore_case = true)]
     backend: Option<Backend>,
     /// The settings preset. All nodes of a test need the same preset [default: latency].
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, ignore_case = true)]
     preset: Option<Preset>,
     /// Override a setting of the preset, such as broadcast.batch=120ms; may be repeated.
     #[arg(long, value_name = "PATH=VALUE")]
@@ -96,10 +96,10 @@ struct NodeArgs {
 #[derive(Debug, Default, PartialEq, Args)]
 struct BenchArgs {
     /// The requests that clients send [default: broadcast].
-    #[arg(short, long, value_enum)]
+    #[arg(short, long, value_enum, ignore_case = true)]
     workload: Option<WorkloadArg>,
     /// Where lin-kv stores its keys [default: registers].
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, ignore_case = true)]
     backend: Option<Backend>,
     /// The number of nodes, and of clients [default: 25; for lin-kv 5, with four clients each].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=500))]
@@ -110,7 +110,7 @@ struct BenchArgs {
     latency: Option<u32>,
     /// The latency distribution [default: constant]. With any other distribution, the nodes also join at
     /// different times.
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, ignore_case = true)]
     latency_dist: Option<LatencyDist>,
     /// The total number of client operations per second [default: 100].
     #[arg(long, value_name = "HZ", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
@@ -119,10 +119,10 @@ struct BenchArgs {
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=86_400))]
     time_limit: Option<u32>,
     /// Ignored, because bruit chooses its own peers; accepted for compatibility [default: grid].
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, ignore_case = true)]
     topology: Option<Topology>,
     /// The faults during the run [default: none; the table shows runs with and without faults].
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, ignore_case = true)]
     nemesis: Option<Nemesis>,
     /// The mean time between nemesis operations (partitioning or healing), in seconds [default: 10].
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..=86_400))]
@@ -131,7 +131,7 @@ struct BenchArgs {
     #[arg(long, value_name = "FRACTION")]
     availability: Option<Availability>,
     /// The settings preset [default: latency; the table shows all presets].
-    #[arg(long, value_enum)]
+    #[arg(long, value_enum, ignore_case = true)]
     preset: Option<Preset>,
     /// Override a setting of the preset, such as broadcast.batch=120ms; may be repeated.
     #[arg(long, value_name = "PATH=VALUE")]

@@ -63,7 +63,7 @@ impl FromStr for Generator {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match text {
+        match text.to_ascii_lowercase().as_str() {
             "mixed" => Ok(Self::Mixed),
             "small" => Ok(Self::Small),
             "restarts" => Ok(Self::Restarts),

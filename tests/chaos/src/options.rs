@@ -27,7 +27,7 @@ pub(crate) struct Options {
     #[arg(long)]
     pub(crate) seed: Option<u64>,
     /// How long to inject faults, such as 90s or 30m. A final check follows
-    #[arg(long, default_value = "10m", value_parser = humantime::parse_duration)]
+    #[arg(long, default_value = "10m", value_parser = bruit::core::text::duration)]
     pub(crate) duration: Duration,
     /// The number of agents, 5 to 7. The first five are voters
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u8).range(5..=7))]

@@ -8,7 +8,7 @@ use bruit_driver::options::plain_name;
 use bruit_udp::core::NodeId;
 use bruit_udp::core::limits::NAME_BYTES_MAX;
 use bruit_udp::core::quorum::{Roster, Rule, Seat};
-use serde::de::{Error as _, MapAccess, Visitor};
+use serde::de::{Error as _, IntoDeserializer as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::base::label::quoted;
@@ -21,6 +21,7 @@ pub(crate) const ARCHIVE_HEADING_PREFIX: &str = "# ";
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct RosterFile {
     /// How the quorum is formed: majority, active-domains or always.
+    #[serde(deserialize_with = "deserialize_rule")]
     rule: Rule,
     /// Whether to hide the members that are not in the roster.
     closed: bool,
@@ -30,6 +31,11 @@ pub(crate) struct RosterFile {
     /// The nodes, by name.
     #[serde(deserialize_with = "deserialize_unique_nodes")]
     nodes: BTreeMap<String, NodeFile>,
+}
+
+/// Accepts the name of a rule in any letter case.
+fn deserialize_rule<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Rule, D::Error> {
+    Rule::deserialize(String::deserialize(deserializer)?.to_ascii_lowercase().into_deserializer())
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

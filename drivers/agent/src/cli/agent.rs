@@ -75,7 +75,7 @@ pub(crate) struct AgentArgs {
     /// With `bully`, the live member with the highest priority is the leader, so each side of a partition
     /// elects its own leader (split brain). With `lease`, a majority of the voters grants a lease to one
     /// member at a time. Set the voters with --voters or `bruit roster set`.
-    #[arg(long, value_enum, value_name = "MODE")]
+    #[arg(long, value_enum, ignore_case = true, value_name = "MODE")]
     pub(crate) elect: Option<Elect>,
     /// The member names of the voters, separated by commas. Voters elect the leader, and locks require them.
     /// Implies --elect lease.
@@ -145,7 +145,7 @@ pub(crate) struct AgentArgs {
     ///
     /// `debug` also logs datagram send errors to standard error. To print the datagrams themselves, use
     /// --trace.
-    #[arg(long, value_enum, value_name = "LEVEL", default_value_t = LogLevel::Info)]
+    #[arg(long, value_enum, ignore_case = true, value_name = "LEVEL", default_value_t = LogLevel::Info)]
     pub(crate) log_level: LogLevel,
     /// Print each datagram that contains a message of one of these kinds. Use `all` to select every kind.
     #[arg(long, value_name = "KIND", value_delimiter = ',', value_parser = kinds)]
@@ -159,7 +159,7 @@ pub(crate) struct ConfigArgs {
     #[arg(long, value_name = "NAME", value_parser = trimmed)]
     pub(crate) cluster: Option<String>,
     /// The preset that provides the default settings.
-    #[arg(long, value_enum, default_value_t = Preset::Lan)]
+    #[arg(long, value_enum, ignore_case = true, default_value_t = Preset::Lan)]
     pub(crate) preset: Preset,
     /// A TOML configuration file. It can contain command-line options as top-level keys, and settings that
     /// override the preset. `bruit config --example` prints a template.

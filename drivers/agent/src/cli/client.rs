@@ -68,7 +68,7 @@ pub(crate) enum ClientCommand {
     /// Print the agent's counters and gauges.
     Stats {
         /// The output format.
-        #[arg(long, value_enum, default_value_t = Format::Text)]
+        #[arg(long, value_enum, ignore_case = true, default_value_t = Format::Text)]
         format: Format,
     },
     /// Make the agent leave the cluster and exit.
@@ -230,7 +230,8 @@ pub(crate) enum ClientCommand {
     /// cannot see a voter behind a network partition or with other keys, so make sure that the others have
     /// stopped, or a lock can have two holders. It is safe to repeat the command.
     ///
-    /// If a reduction of the lease is unfinished, first stop all voters for five of the former leases.
+    /// Leave five former leases between a rolling reduction of the lease and this command, in either order. If
+    /// you cannot finish the reduction, first stop all voters for that long.
     ///
     /// Exit codes: 0 recovered, 1 refused or timed out, 2 no agent reachable, 3 usage error, 5 outcome unknown.
     Recover {
@@ -442,7 +443,7 @@ pub(crate) enum ClientCommand {
 #[derive(Debug, Args)]
 pub(crate) struct MembersArgs {
     /// Only members in one of these states.
-    #[arg(long, value_enum, value_delimiter = ',')]
+    #[arg(long, value_enum, ignore_case = true, value_delimiter = ',')]
     pub(crate) status: Vec<Status>,
     /// Only members in this failure zone.
     #[arg(long)]

@@ -34,7 +34,7 @@ pub(crate) struct ScheduleArgs {
     #[arg(long, value_name = "DURATION", value_parser = positive)]
     pub(crate) ttl: Option<Duration>,
     /// The task of an internal process.
-    #[arg(long, hide = true, overrides_with = "role")]
+    #[arg(long, hide = true, ignore_case = true, overrides_with = "role")]
     pub(crate) role: Option<ScheduleRole>,
     /// The command to run, with its arguments.
     #[arg(last = true, required = true, value_name = "COMMAND")]

@@ -6,11 +6,11 @@ use bruit_udp::core::Version;
 use bruit_udp::core::wire::Kind;
 
 pub(super) fn kinds(word: &str) -> Result<Kinds, String> {
-    if word == "all" {
+    if word.eq_ignore_ascii_case("all") {
         return Ok(Kinds(Kind::ALL.to_vec()));
     }
     let known = || Kind::ALL.map(Kind::name).join(", ");
-    let kind = Kind::ALL.into_iter().find(|kind| kind.name() == word);
+    let kind = Kind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(word));
     kind.map(|kind| Kinds(vec![kind]))
         .ok_or_else(|| format!("unknown message kind {word:?}; choose from all, {}", known()))
 }

@@ -1,18 +1,15 @@
 //! Overrides individual settings of a preset from text. Errors name the unknown or invalid setting.
 //!
-//! A duration is a string such as `"500ms"` or `"1h30m"`, and a size may be one such as `"16 MiB"`. An enum variant is
-//! given by name, in any letter case, or, if it has settings, as a
-//! table `{ name = { settings } }`. Omitted settings keep their values. If the override selects a different
-//! enum variant, that variant's omitted settings take their values from the broadcast preset that uses the
-//! variant. An optional duration may also be `"off"`.
+//! A duration is a string such as `"500ms"` or `"1h30m"`, and a size may be one such as `"16 MiB"`. An enum
+//! variant is given by name, in any letter case, or, if it has settings, as a table `{ name = { settings } }`.
+//! Omitted settings keep their values. If the override selects a different enum variant, that variant's
+//! omitted settings take their values from the broadcast preset that uses the variant. An optional duration
+//! may also be `"off"`.
 
-use std::iter;
-
+use bruit_core::text::{choice, duration, size};
 use bruit_core::{BroadcastConfig, Config, ExtendedConfig};
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
-
-use crate::base::text::duration;
 
 /// The optional settings, which a serialised preset may omit.
 const OPTIONAL_SETTINGS: [&str; 1] = ["broadcast.first.multicast.group"];
@@ -205,20 +202,18 @@ fn convert(setting: &Value, value: Value, path: &str) -> Result<Value, String> {
         }
         // An enum setting changes from a variant without data (a string) to a variant with a duration (a
         // table).
-        (Value::String(_), Value::Table(variant)) => {
+        (Value::String(example), Value::Table(variant)) => {
             let fields = variant.into_iter().map(|(key, value)| {
                 let duration = value.as_str().map(|text| parse_duration(text, path)).transpose()?;
-                Ok((key, duration.unwrap_or(value)))
+                Ok((choice(&key, example), duration.unwrap_or(value)))
             });
             Ok(Value::Table(fields.collect::<Result<_, String>>()?))
         }
         // Apart from the name of the cluster, which is in no section, every string is a choice.
-        (Value::String(example), Value::String(choice)) if path.contains('.') => {
-            Ok(respell(&choice, example).into())
+        (Value::String(example), Value::String(typed)) if path.contains('.') => {
+            Ok(choice(&typed, example).into())
         }
-        (Value::Integer(_), Value::String(text)) if parse_size(&text).is_some() => {
-            Ok(parse_size(&text).unwrap_or_default().into())
-        }
+        (Value::Integer(_), Value::String(text)) => parse_size(&text, path),
         (Value::Array(_), Value::String(text)) if parse_range(&text).is_some() => {
             Ok(parse_range(&text).unwrap_or_default().into())
         }
@@ -229,32 +224,9 @@ fn convert(setting: &Value, value: Value, path: &str) -> Result<Value, String> {
     }
 }
 
-/// Spells a choice like `example`, which is another choice of the same setting: as `two-words` or as `TwoWords`.
-fn respell(choice: &str, example: &str) -> String {
-    let mut words = String::new();
-    for (previous, letter) in iter::once('-').chain(choice.chars()).zip(choice.chars()) {
-        if letter.is_uppercase() && previous.is_lowercase() {
-            words.push('-');
-        }
-        words.push(letter.to_ascii_lowercase());
-    }
-
-    if !example.starts_with(char::is_uppercase) {
-        return words;
-    }
-    let capitalised = |word: &str| {
-        let mut letters = word.chars();
-        letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect::<String>()
-    };
-    words.split('-').map(capitalised).collect()
-}
-
-/// Parses a number as the manual prints it: with a binary unit, or with spaces between groups of digits.
-fn parse_size(text: &str) -> Option<i64> {
-    let units = [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)];
-    let with_unit = units.into_iter().find_map(|(unit, factor)| Some((text.strip_suffix(unit)?, factor)));
-    let (digits, factor) = with_unit.or_else(|| text.contains(' ').then_some((text, 1)))?;
-    i64::from(digits.replace(' ', "").parse::<u32>().ok()?).checked_mul(factor)
+fn parse_size(text: &str, path: &str) -> Result<Value, String> {
+    let number = size(text).map_err(|error| format!("{path}: {error}"))?;
+    i64::try_from(number).map(Value::from).map_err(|_| format!("{path} is {text:?}, which is too large"))
 }
 
 /// Parses a range such as `1 to 2`.
@@ -291,15 +263,7 @@ fn is_duration(table: &Table) -> bool {
 }
 
 fn parse_duration(text: &str, path: &str) -> Result<Value, String> {
-    // For `humantime`, a capital M is a month, which nobody means here.
-    let compound = || {
-        humantime::parse_duration(text)
-            .ok()
-            .filter(|_| text.contains(char::is_lowercase) && !text.contains('M'))
-    };
-    let duration = duration(text)
-        .or_else(|error| compound().ok_or(error))
-        .map_err(|error| format!("{path}: {error}"))?;
+    let duration = duration(text).map_err(|error| format!("{path}: {error}"))?;
     Value::try_from(duration).map_err(|error| format!("{path}: {error}"))
 }
 
@@ -315,6 +279,8 @@ mod tests {
             ("broadcast.order = 'Origin'", "broadcast.order = 'origin'"),
             ("election.mode = 'BULLY'", "election.mode = 'bully'"),
             ("membership.admission = 'open'", "membership.admission = 'Open'"),
+            ("membership.admission = { ask = '5s' }", "membership.admission = { Ask = '5s' }"),
+            ("broadcast.persist_seen = { Every = '1s' }", "broadcast.persist_seen = { every = '1s' }"),
             ("broadcast.repair = 'Ask'", "broadcast.repair = 'ask'"),
             ("membership.flap_half_life = '2 min'", "membership.flap_half_life = '120s'"),
             ("membership.forget_after = '1h30m'", "membership.forget_after = '90m'"),
@@ -325,5 +291,7 @@ mod tests {
 
         assert_eq!(with("cluster = 'MyShop'").expect("the name is valid").cluster, "MyShop");
         assert!(with("membership.forget_after = '5M'").is_err());
+        assert!(with("membership.name_wait = '18446744073709551615s 1000ms'").is_err());
+        assert!(with("store.quota_bytes = '32 MB'").is_err_and(|error| error.contains("KiB, MiB or GiB")));
     }
 }

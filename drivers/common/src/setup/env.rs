@@ -390,7 +390,7 @@ fn read_network(variables: &Variables<'_>, setup: &mut NodeSetup) -> Result<(), 
 }
 
 fn election_mode(text: &str) -> Result<ElectionMode, &'static str> {
-    match text {
+    match text.to_ascii_lowercase().as_str() {
         "bully" => Ok(ElectionMode::Bully),
         "lease" => Ok(ElectionMode::Lease),
         _ => Err("must be one of bully, lease"),

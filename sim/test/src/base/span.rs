@@ -9,8 +9,7 @@ use serde::{Deserialize, Deserializer, Serializer};
 /// The units in which a duration is printed.
 const UNITS: [(&str, u64); 4] = [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("s", 1_000_000_000)];
 
-/// Parses a decimal number followed by one of the units `ns us ms s m h d`. Returns `None` for any other
-/// text.
+/// Parses a duration such as `1.5s` or `1h30m`. Returns `None` for any other text.
 #[must_use]
 pub fn parse(text: &str) -> Option<Duration> {
     duration(text).ok()

@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use bruit_core::text::{choice, duration, size};
 use bruit_core::{BroadcastConfig, Config, ElectionMode, ExtendedConfig, NodeId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -144,9 +145,9 @@ fn with_setting<T: Serialize + DeserializeOwned>(
 
     // Try serde's representations first, because saved plans use them. TOML has no null, so `off` also means
     // `None`.
+    let is_off = value.as_str().is_some_and(|text| text.eq_ignore_ascii_case("off"));
     read(value.clone())
-        .or_else(|_| read(in_serde_form(value)))
-        .or_else(|error| if value == "off" { read(Value::Null) } else { Err(error) })
+        .or_else(|error| if is_off { read(Value::Null) } else { Err(error) })
         .or_else(|_| read_as_agent())
         .map_err(|error| format!("setting `{setting}`: {error}"))
 }
@@ -160,8 +161,9 @@ fn find<'a>(tree: &'a mut Value, setting: &str) -> Result<&'a mut Value, String>
     };
 
     let parent = find(tree, path)?;
-    if parent.get(key).is_none() {
-        *parent = default_variant(path, key).ok_or_else(unknown)?;
+    let key = if parent.get(key).is_some() { key.to_owned() } else { choice(key, variant_name(parent)) };
+    if parent.get(&key).is_none() {
+        *parent = default_variant(path, &key).ok_or_else(unknown)?;
     }
     Ok(&mut parent[key])
 }
@@ -174,24 +176,24 @@ fn merge(tree: &mut Value, setting: &str, value: &Value) -> Result<(), String> {
         return table.iter().try_for_each(|(key, value)| merge(tree, &format!("{setting}.{key}"), value));
     }
 
-    let text = value.as_str().unwrap_or_default();
-    if default_variant(setting, text).is_some_and(|variant| variant[text].is_object()) {
-        return find(tree, &format!("{setting}.{text}")).map(drop);
+    let name = value.as_str().unwrap_or_default().to_ascii_lowercase();
+    if default_variant(setting, &name).is_some_and(|variant| variant[&name].is_object()) {
+        return find(tree, &format!("{setting}.{name}")).map(drop);
     }
 
-    let duration = bruit_core::text::duration(text);
-    *find(tree, setting)? = duration.map_or_else(|_| value.clone(), |duration| json!(duration));
+    let current = find(tree, setting)?;
+    *current = value.as_str().map_or_else(|| Ok(value.clone()), |text| in_serde_form(text, current))?;
     Ok(())
 }
 
 /// Returns the default value of an enum variant that has fields. The fields come from the broadcast preset
 /// that uses the variant.
 fn default_variant(setting: &str, name: &str) -> Option<Value> {
-    let key = setting.strip_prefix("broadcast.")?;
-    if key == "persist_seen" && name == "every" {
-        // Leave the interval of `every` unset, because it has no default.
+    if matches!((setting, name), ("broadcast.persist_seen", "every") | ("membership.admission", "Ask")) {
+        // Leave the variant's duration unset, because it has no default.
         return Some(json!({ name: null }));
     }
+    let key = setting.strip_prefix("broadcast.")?;
 
     // Several presets use the `tell` variant. Search `bimodal` first, because the agent takes the variant's
     // defaults from that preset.
@@ -205,17 +207,24 @@ fn default_variant(setting: &str, name: &str) -> Option<Value> {
     presets.iter().map(|preset| json!(preset)[key].clone()).find(|variant| variant.get(name).is_some())
 }
 
-/// Converts durations such as `2s` and variants such as `since-join` to the form that serde expects.
-fn in_serde_form(value: &Value) -> Value {
-    let Some(text) = value.as_str() else { return value.clone() };
-    let capitalize = |word: &str| {
-        let mut chars = word.chars();
-        chars.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(chars).collect::<String>()
-    };
-    match bruit_core::text::duration(text) {
-        Ok(duration) => json!(duration),
-        Err(_) => text.split(['-', '_']).map(capitalize).collect::<String>().into(),
+/// Converts a size, a duration or a choice to the form that serde expects in place of `current`.
+fn in_serde_form(text: &str, current: &Value) -> Result<Value, String> {
+    if current.is_number() {
+        return size(text).map(Value::from);
     }
+
+    // An unset value may be a duration or an address.
+    match duration(text) {
+        Ok(duration) => Ok(json!(duration)),
+        Err(error) if current.get("nanos").is_some() => Err(error),
+        Err(_) => Ok(choice(text, variant_name(current)).into()),
+    }
+}
+
+/// Returns the name of the variant that an enum has in serde's form.
+fn variant_name(value: &Value) -> &str {
+    let with_fields = || value.as_object()?.keys().next().map(String::as_str);
+    value.as_str().or_else(with_fields).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -243,6 +252,28 @@ mod tests {
 
         let misspelled = first("broadcast.first", json!({ "push": { "fanuot": 7 } }));
         assert!(misspelled.is_err_and(|error| error.contains("broadcast.first.push.fanuot")));
+    }
+
+    #[test]
+    fn spellings_of_the_agent_are_accepted() {
+        let set = |setting, value| with_setting(&Config::lan("x"), setting, &value);
+        let five_seconds = json!(Duration::from_secs(5));
+
+        for (setting, spelling, plain) in [
+            ("broadcast.order", json!("Origin"), json!("origin")),
+            ("broadcast.history", json!("SINCE-JOIN"), json!("since-join")),
+            ("broadcast.first", json!("Push"), json!("push")),
+            ("broadcast.persist_seen", json!({ "Every": "5s" }), json!({ "every": five_seconds })),
+            ("membership.admission", json!({ "ask": "5s" }), json!({ "Ask": five_seconds })),
+            ("membership.hearsay", json!("BELIEVE"), json!("Believe")),
+            ("membership.flap_half_life", json!("2 min"), json!("120s")),
+            ("store.quota_bytes", json!("2 MiB"), json!(2 << 20)),
+        ] {
+            assert_eq!(set(setting, spelling), Ok(set(setting, plain).expect(setting)), "{setting}");
+        }
+        assert!(
+            set("store.quota_bytes", json!("2 MB")).is_err_and(|error| error.contains("KiB, MiB or GiB"))
+        );
     }
 
     #[test]
