@@ -5,6 +5,7 @@
 //! their scope id, which is meaningless on other hosts.
 
 pub(crate) mod gso;
+pub(crate) mod membership;
 pub(crate) mod multicast;
 pub(crate) mod new_port;
 pub(crate) mod trace;
@@ -50,8 +51,8 @@ pub(crate) struct NodeSocket {
     family: Family,
     /// The index of the interface used for link-local IPv6 addresses that have no scope id, or 0 if unset.
     default_scope: u32,
-    /// The IPv4 multicast group that this node has joined.
-    group: Option<multicast::JoinedGroup>,
+    /// The multicast group that this node has joined.
+    group: Option<membership::JoinedGroup>,
     /// Whether dual-stack peers are contacted over IPv4 only.
     prefers_v4: bool,
     /// Whether the kernel supports GSO and the application has not disabled it.

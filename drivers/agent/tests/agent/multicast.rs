@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use crate::support::{Agent, skip};
+use crate::support::{Agent, command, skip};
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(239, 255, 66, 119);
 
@@ -38,5 +38,30 @@ fn agents_discover_each_other_by_multicast() {
     let agents = names.map(|name| Agent::start_with(dir.path(), name, &[], &extra, ""));
     for agent in &agents {
         agent.wait_up(&names);
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "long"]
+fn lone_agent_joins_the_group_again_on_a_new_interface() {
+    // The kernel lists the group 239.1.1.239 as EF0101EF.
+    const SCRIPT: &str = r#"
+        create() { ip link add near type veth && ip addr add 10.0.0.1/24 dev near && ip link set near up &&
+            ip route add default dev near; }
+        joined() { for _ in $(seq 300); do grep -q EF0101EF /proc/net/igmp && return; sleep 0.1; done; false; }
+        create || exit
+        echo created
+        "$0" agent --cluster test --multicast 239.1.1.239:7947 --control "$1/a.sock" >/dev/null &
+        joined && ip link del near && create && joined && echo joined"#;
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut unshare = command("unshare");
+    unshare.args(["-Urnpf", "--kill-child", "sh", "-c", SCRIPT, env!("CARGO_BIN_EXE_bruit")]).arg(dir.path());
+    match unshare.output() {
+        Ok(output) if output.stdout.starts_with(b"created") => {
+            assert_eq!(output.stdout, b"created\njoined\n", "{output:?}");
+        }
+        result => skip(&format!("this host cannot create interfaces: {result:?}")),
     }
 }

@@ -377,7 +377,6 @@ impl<W: WakeUp> Shared<W> {
         drop(next_diagnosis);
 
         tracing::debug!(target: "bruit::network", %error, "a datagram could not be sent");
-        socket.rejoin_group();
         if socket.has_lost_address() {
             self.report_once(Trouble::AddressGone { bound: self.local_addr() });
         }

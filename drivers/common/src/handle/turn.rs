@@ -13,6 +13,7 @@ use bruit_core::{Event, Outbox, Time};
 use crate::handle::shared::{Shared, WakeUp};
 use crate::socket::DATAGRAM_BYTES_MAX;
 use crate::socket::gso::Received;
+use crate::socket::membership::Renewal;
 use crate::socket::trace::Direction;
 
 /// The maximum number of reads from one socket before the timers run. Each datagram of a batch counts as a read,
@@ -51,6 +52,7 @@ pub struct Turn<W: WakeUp> {
     failing_since: Option<Time>,
     last_turn: Time,
     next_warning: Time,
+    group_renewal: Renewal,
 }
 
 impl<W: WakeUp> Turn<W> {
@@ -60,6 +62,7 @@ impl<W: WakeUp> Turn<W> {
         Self {
             last_turn: shared.clock().now(),
             next_warning: Time::ZERO,
+            group_renewal: Renewal::default(),
             shared,
             out: Outbox::new(),
             buffer: vec![0; DATAGRAM_BYTES_MAX],
@@ -161,6 +164,12 @@ impl<W: WakeUp> Turn<W> {
 
         self.shared.step(driver, [Event::Tick], &mut self.out);
         self.warn_if_starved(now.since(due.max(last_turn)), now);
+
+        if self.group_renewal.is_due(now)
+            && let Some(socket) = self.shared.open_socket()
+        {
+            self.group_renewal.renew(&socket, now);
+        }
     }
 
     fn warn_if_starved(&mut self, late: Duration, now: Time) {

@@ -9,6 +9,7 @@
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6, UdpSocket};
 
+use crate::socket::membership::{JoinedGroup, Membership};
 use crate::socket::{NodeSocket, datagram_socket};
 
 /// The local network interface to use for a multicast group.
@@ -110,36 +111,17 @@ fn join_v4(
         Some(shared_socket(if CAN_BIND_GROUP_ADDRESS { group } else { any }.into())?)
     };
 
-    let receiver = second.as_ref().unwrap_or(&sending).try_clone()?;
-    receiver.join_multicast_v4(group.ip(), &interface)?;
-    node_socket.group = Some(JoinedGroup { group: *group.ip(), interface, receiver });
+    let receiver = second.as_ref().unwrap_or(&sending);
+    let joined = JoinedGroup::join(Membership::V4(*group.ip(), interface), receiver)?;
+    node_socket.group = Some(joined);
     Ok(second.map(Into::into))
 }
 
-/// The membership in an IPv4 group.
-#[derive(Debug)]
-pub(super) struct JoinedGroup {
-    group: Ipv4Addr,
-    interface: Ipv4Addr,
-    receiver: socket2::Socket,
-}
-
-impl NodeSocket {
-    /// Joins the group again, in case its interface was deleted and created again. The system remembers only the
-    /// interface's index, so it then refuses datagrams to the group, and delivers none.
-    pub(crate) fn rejoin_group(&self) {
-        let (Some(JoinedGroup { group, interface, receiver }), Ok(sending)) = (&self.group, self.options())
-        else {
-            return;
-        };
-
-        // Errors are expected: both calls fail without the interface, and a repeated join fails too.
-        let _ = sending.set_multicast_if_v4(interface);
-        let _ = receiver.join_multicast_v4(group, interface);
-    }
-}
-
-fn join_v6(group: SocketAddrV6, interface: u32, node_socket: &NodeSocket) -> io::Result<Option<UdpSocket>> {
+fn join_v6(
+    group: SocketAddrV6,
+    interface: u32,
+    node_socket: &mut NodeSocket,
+) -> io::Result<Option<UdpSocket>> {
     let sending = node_socket.options()?;
     if interface != 0 {
         sending.set_multicast_if_v6(interface)?;
@@ -147,17 +129,19 @@ fn join_v6(group: SocketAddrV6, interface: u32, node_socket: &NodeSocket) -> io:
     sending.set_multicast_hops_v6(1)?;
     sending.set_multicast_loop_v6(true)?;
 
-    if receives_from_port(node_socket.local(), group.port()) {
-        sending.join_multicast_v6(group.ip(), interface)?;
-        return Ok(None);
-    }
+    let second = if receives_from_port(node_socket.local(), group.port()) {
+        None
+    } else {
+        // A link-local group cannot be bound without its interface.
+        let binds = CAN_BIND_GROUP_ADDRESS && interface != 0;
+        let ip = if binds { *group.ip() } else { Ipv6Addr::UNSPECIFIED };
+        Some(shared_socket(SocketAddrV6::new(ip, group.port(), 0, interface).into())?)
+    };
 
-    // A link-local group cannot be bound without its interface.
-    let binds = CAN_BIND_GROUP_ADDRESS && interface != 0;
-    let ip = if binds { *group.ip() } else { Ipv6Addr::UNSPECIFIED };
-    let socket = shared_socket(SocketAddrV6::new(ip, group.port(), 0, interface).into())?;
-    socket.join_multicast_v6(group.ip(), interface)?;
-    Ok(Some(socket.into()))
+    let receiver = second.as_ref().unwrap_or(&sending);
+    let joined = JoinedGroup::join(Membership::V6(*group.ip(), interface), receiver)?;
+    node_socket.group = Some(joined);
+    Ok(second.map(Into::into))
 }
 
 /// Returns whether a socket bound to `local` receives the datagrams to a group's `port`.
