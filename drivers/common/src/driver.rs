@@ -358,6 +358,10 @@ impl Driver {
         if may_change_status || has_given_up_vote || self.node.phase() != phase {
             self.on_status_change();
         }
+        if self.node.phase() != phase {
+            // The node withdraws its requests for locks without a notice when it leaves, as for an inactive domain.
+            self.waiters.wake_all();
+        }
         self.halt_if_finished();
         if is_tick && !self.is_stopped() {
             self.report_warning_changes();

@@ -4,6 +4,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bruit_core::locks::LockState;
+use bruit_core::quorum::{RosterChange, Rule, Seat};
+use bruit_core::{Command, Phase};
 use bruit_tokio::{AcquireError, Rejected, StartError};
 use tokio::runtime;
 
@@ -89,6 +91,29 @@ pub(crate) fn a_lock_has_only_one_holder_at_a_time(kinds: [DriverKind; 3]) {
     drop(remote);
     let local_token = local.wait(TIMEOUT).expect("the last waiter gets the lock");
     assert!(first_token < remote_token && remote_token < local_token);
+}
+
+pub(crate) fn a_lock_waiter_requests_again_after_its_domain_was_inactive(kinds: [DriverKind; 3]) {
+    let [voter, worker, _c] = cluster(kinds, &["a"]);
+    let change = |change: RosterChange| {
+        until("a roster change", || voter.command(Command::ChangeRoster(change.clone())).is_ok());
+    };
+    let mut roster = voter.read(|node| node.quorum().roster().cloned()).expect("the roster exists");
+    roster.rule = Rule::ActiveDomains;
+    roster.nodes.insert(voter.id(), Seat::voter("a").domain("west").addr(voter.local_addr()));
+    roster.nodes.insert(worker.id(), Seat::new("b").domain("east").addr(worker.local_addr()));
+    change(RosterChange::Replace(roster));
+
+    let held = Lock::acquire(&voter, TIMEOUT).expect("the lock is free");
+    let lock = request(&worker);
+    let waiter = thread::spawn(move || lock.wait(TIMEOUT * 2));
+
+    for (active, phase) in [(false, Phase::Left), (true, Phase::Running)] {
+        change(RosterChange::SetActive { domain: "east".into(), active });
+        until("the next phase", || worker.read(|node| node.phase() == phase));
+    }
+    drop(held);
+    assert!(waiter.join().expect("the waiter does not panic").is_some());
 }
 
 pub(crate) fn a_lock_waiter_that_gives_up_leaves_its_turn_to_the_next_local_one(kinds: [DriverKind; 3]) {

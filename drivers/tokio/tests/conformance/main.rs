@@ -84,6 +84,7 @@ conformance! {
     stopping::stopping_releases_the_port_even_if_a_handle_still_exists,
     stopping::debug_output_omits_stored_values,
     stopping::abandoned_queries_do_not_evict_a_query_still_in_use,
+    locks::a_lock_waiter_requests_again_after_its_domain_was_inactive,
     locks::acquire_succeeds_only_once_the_lock_is_held,
     locks::each_local_lock_user_has_its_own_ttl,
     locks::the_time_to_stop_follows_a_shorter_lease_of_the_voters,
