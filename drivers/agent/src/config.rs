@@ -40,7 +40,7 @@ use crate::cli::{ConfigArgs, Preset};
 
 pub(crate) use effective::{SettingView, effective_settings, text};
 pub(crate) use file::ConfigFile;
-pub(crate) use sources::{ArgsError, ResolvedOptions, read};
+pub(crate) use sources::{ArgsError, MisplacedOption, ResolvedOptions, read};
 
 /// Loads and validates the settings from the arguments and the configuration file.
 pub(crate) fn load(
@@ -94,7 +94,7 @@ pub(crate) fn preset(preset: Preset, cluster: &str) -> Config {
 
 /// Returns the broadcast preset with this name.
 fn broadcast(name: &Value) -> Result<BroadcastConfig, String> {
-    match name.as_str() {
+    match name.as_str().map(str::to_ascii_lowercase).as_deref() {
         Some("relay") => Ok(BroadcastConfig::relay()),
         Some("collected") => Ok(BroadcastConfig::collected()),
         Some("bimodal") => Ok(BroadcastConfig::bimodal()),
@@ -256,6 +256,7 @@ mod tests {
             ("pull", BroadcastConfig::pull()),
         ] {
             assert_eq!(broadcast(&format!("preset = '{name}'")), preset);
+            assert_eq!(broadcast(&format!("preset = '{}'", name.to_uppercase())), preset);
         }
 
         assert_eq!(broadcast("first = 'push'").first, BroadcastConfig::push_ack().first);

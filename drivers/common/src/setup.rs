@@ -22,7 +22,7 @@ use crate::driver::{Settings, Started};
 use crate::error::StartError;
 use crate::handle::shared::{Shared, WakeUp};
 use crate::handle::stats::Status;
-use crate::options::{DEFAULT_PORT, Spelling, full_bind_address};
+use crate::options::{DEFAULT_PORT, Spelling, full_bind_address, lease_warning};
 use crate::platform::runtime::{Runtime, Socket, look_up as look_up_in};
 use crate::setup::env_choices::EnvChoices;
 use crate::socket::multicast::Multicast;
@@ -131,6 +131,9 @@ impl NodeSetup {
         runtime: Option<Arc<dyn Runtime>>,
     ) -> Result<Opened, StartError> {
         self.apply_env_choices()?;
+        if let Some(warning) = lease_warning(&self.settings.config) {
+            tracing::warn!(target: "bruit::driver", "{warning}");
+        }
 
         let bound = socket.local();
         let mut addr = canonical(self.advertise.unwrap_or(bound));

@@ -44,6 +44,8 @@ pub(crate) struct ConfigFile {
 /// An option that the file sets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct FileOption {
+    /// The option's name, as the file spells it.
+    pub(super) key: String,
     /// The values, in command-line syntax.
     pub(super) values: Vec<String>,
     pub(super) line: usize,
@@ -87,7 +89,8 @@ impl ConfigFile {
             let Some(option) = known.iter().find(|option| option.matches_key(key)) else { continue };
             let values = option.values(key, value.get_ref()).map_err(with_line)?;
             settings.remove(&**key);
-            if options.insert(option.name().to_owned(), FileOption { values, line }).is_some() {
+            let in_file = FileOption { key: key.to_string(), values, line };
+            if options.insert(option.name().to_owned(), in_file).is_some() {
                 return Err(with_line(format!("{} is set twice; remove one", option.name())));
             }
         }

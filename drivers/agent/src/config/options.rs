@@ -70,7 +70,7 @@ impl AgentOption {
     }
 
     /// Returns whether the option's values have the form `NAME=VALUE`.
-    fn is_pair(&self) -> bool {
+    pub(super) fn is_pair(&self) -> bool {
         self.0.get_value_names().is_some_and(|names| names.iter().any(|name| name.contains('=')))
     }
 

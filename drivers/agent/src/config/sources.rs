@@ -43,6 +43,14 @@ pub(crate) struct ResolvedOptions {
     pub(crate) spelling: Spelling,
 }
 
+/// An entry of the file that was probably meant as an option.
+#[derive(Clone, Debug)]
+pub(crate) struct MisplacedOption {
+    /// The name of the tag, if the entry has become one.
+    pub(crate) tag: Option<String>,
+    pub(crate) warning: String,
+}
+
 /// An error in parsing or resolving the command line.
 #[derive(Debug)]
 pub(crate) enum ArgsError {
@@ -154,7 +162,7 @@ fn fallback_value(
     }
 
     let Some(file) = file else { return Ok(None) };
-    let Some(FileOption { values, line }) = file.options.get(option.name()) else { return Ok(None) };
+    let Some(FileOption { values, line, .. }) = file.options.get(option.name()) else { return Ok(None) };
     let source = format!("{}: line {line}: {}", file.path.display(), option.name());
     check_spelling(spelling, option, &source, &values.iter().map(OsString::from).collect::<Vec<_>>())?;
     Ok(Some((values.clone(), Source::File(*line))))
@@ -181,26 +189,32 @@ fn flag_values(flags: &ArgMatches, option: &AgentOption) -> Vec<String> {
 }
 
 impl ResolvedOptions {
-    /// Returns the tags of the file that are named like an option, each with a warning. In TOML, every line after
-    /// `[tags]` belongs to that table.
-    pub(crate) fn options_among_tags(&self) -> Vec<(String, String)> {
+    /// Returns the entries that are named like an option, in all tables that accept any key. In TOML, every line
+    /// after a header such as `[tags]` belongs to that table.
+    pub(crate) fn misplaced_options(&self) -> Vec<MisplacedOption> {
         const LIKELY_TAGS: [&str; 5] = ["zone", "name", "id", "meta", "priority"];
-        let Some((file, tags)) = self.file.as_ref().and_then(|file| Some((file, file.options.get("tag")?)))
-        else {
-            return Vec::new();
-        };
-
+        let Some(file) = &self.file else { return Vec::new() };
         let options = agent_options();
-        let keys = tags.values.iter().filter_map(|tag| Some(tag.split_once('=')?.0));
-        let keys = keys
-            .filter(|key| !LIKELY_TAGS.contains(key) && options.iter().any(|option| option.matches_key(key)));
-        let warning = |key: &str| {
-            let path = file.path.display();
-            format!(
-                "{path}: {key} is a tag here, and not the option of that name; move it above [tags], or rename the tag"
-            )
-        };
-        keys.map(|key| (key.to_owned(), warning(key))).collect()
+        let path = file.path.display();
+
+        let mut misplaced = Vec::new();
+        for table in options.iter().filter(|option| option.is_pair()) {
+            let Some(FileOption { key: header, values, .. }) = file.options.get(table.name()) else {
+                continue;
+            };
+            for (key, _) in values.iter().filter_map(|pair| pair.split_once('=')) {
+                let tag = (table.name() == "tag").then(|| key.to_owned());
+                let is_likely_tag = tag.is_some() && LIKELY_TAGS.contains(&key);
+                if !is_likely_tag && options.iter().any(|option| option.matches_key(key)) {
+                    let warning = format!(
+                        "{path}: {key} is an entry of [{header}] here, and not the option of that name; move it above \
+                         [{header}], or rename the entry"
+                    );
+                    misplaced.push(MisplacedOption { tag, warning });
+                }
+            }
+        }
+        misplaced
     }
 
     /// Returns whether any source sets an option, even if it turns a switch off.

@@ -2,8 +2,8 @@
 
 use std::panic::{self, AssertUnwindSafe};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel, sync_channel};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -115,6 +115,7 @@ fn run_member(
         ("preset", plan.preset.clone()),
     ];
     let live_config = Arc::new(LiveConfig::new(options, &plan, tags, defaults));
+    live_config.lock().add_seeds(&contacts);
 
     let keys = keys.map(|(_, from)| from);
     let settings = (identity, args.config.preset, config, keys);
@@ -157,7 +158,6 @@ fn run_member(
     // Clients that have connected earlier wait in the listen backlog until this point.
     let handler = RequestHandler {
         bruit: bruit.clone(),
-        seeds: Mutex::new(Vec::new()),
         hub,
         responders,
         recent,
@@ -166,7 +166,7 @@ fn run_member(
         locks: Arc::clone(&locks),
         voters: plan.voters,
     };
-    let handler = serve(&control, handler, &contacts, shutdown_tx).map_err(Failure::refused)?;
+    let handler = serve(&control, handler, shutdown_tx).map_err(Failure::refused)?;
     if let Some(listener) = http {
         http::serve(listener, handler).map_err(Failure::refused)?;
     }
@@ -480,11 +480,9 @@ fn shutdown_reason(notice: &DriverNotice, name_conflict: &str) -> Option<Shutdow
 fn serve(
     control: &Control,
     handler: RequestHandler,
-    seeds: &[String],
     shutdown_tx: Sender<ShutdownReason>,
 ) -> io::Result<Arc<RequestHandler>> {
     let handler = Arc::new(handler);
-    handler.record_seeds(seeds.to_vec());
     control.serve(RequestRouter { handler: Arc::clone(&handler), shutdown_tx })?;
     Ok(handler)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bruit_driver::clock::calendar_nanos;
@@ -53,8 +53,6 @@ enum OnTimeout {
 #[derive(Debug)]
 pub(crate) struct RequestHandler {
     pub(crate) bruit: Bruit,
-    /// The seeds from the command line and from requests, for `bruit peers list`.
-    pub(crate) seeds: Mutex<Vec<String>>,
     pub(crate) hub: Arc<NoticeHub>,
     pub(crate) live_config: Arc<LiveConfig>,
     pub(crate) responders: Arc<QueryResponders>,
@@ -85,12 +83,12 @@ impl RequestHandler {
             Request::Members {} => Ok(Reply::Members(self.member_entries())),
             Request::Join { seeds } => {
                 bruit.join(&seeds).map_err(|error| error_chain(&error))?;
-                self.record_seeds(seeds);
+                self.live_config.lock().add_seeds(&seeds);
                 Ok(Reply::Done {})
             }
             Request::PeersAdd { addr } => {
                 self.command(Command::AddPeer(addr))?;
-                self.record_seeds(vec![addr.to_string()]);
+                self.live_config.lock().add_seeds(&[addr.to_string()]);
                 Ok(Reply::Done {})
             }
             Request::ForceLeave { member } => self.command(Command::RemovePeer(self.find(&member)?)),
@@ -290,16 +288,6 @@ impl RequestHandler {
         self.bruit.read(|node| node.config().election.mode == ElectionMode::Off)
     }
 
-    /// Remembers seeds for `peers list`.
-    pub(crate) fn record_seeds(&self, seeds: Vec<String>) {
-        let mut configured = self.seeds.lock().unwrap_or_else(PoisonError::into_inner);
-        for seed in seeds {
-            if !configured.contains(&seed) {
-                configured.push(seed);
-            }
-        }
-    }
-
     /// The name of a member; empty if the member is unknown.
     pub(crate) fn name_of(&self, id: NodeId) -> String {
         self.bruit.read(|node| node.member(id).map(|member| member.name.into_owned())).unwrap_or_default()
@@ -419,7 +407,7 @@ impl RequestHandler {
     /// Lists the literal seeds, followed by the DNS names and the peers file with their resolved addresses.
     fn peers(&self) -> Vec<PeerView> {
         let sources = self.bruit.sources();
-        let configured = self.seeds.lock().unwrap_or_else(PoisonError::into_inner);
+        let configured = self.live_config.lock().seeds();
         let local = self.bruit.local_addr();
 
         let is_reachable = |addr: &SocketAddr| {

@@ -11,7 +11,7 @@ use bruit_udp::core::{Command, ElectionMode};
 use crate::base::failure::error_chain;
 use crate::cli::{AgentArgs, Cli, CliCommand};
 use crate::config;
-use crate::config::{ArgsError, ResolvedOptions, SettingView};
+use crate::config::{ArgsError, MisplacedOption, ResolvedOptions, SettingView};
 use crate::member::local_tags::LocalTags;
 use crate::member::plan::StartupPlan;
 use crate::member::{log, service};
@@ -24,8 +24,6 @@ pub(crate) struct LiveConfig {
     argv: Vec<OsString>,
     /// The values that the agent has chosen for unset options.
     defaults: Vec<(&'static str, String)>,
-    /// The tags that were probably meant as options, each with its warning.
-    options_among_tags: Vec<(String, String)>,
     state: Mutex<LiveState>,
 }
 
@@ -35,7 +33,17 @@ pub(crate) struct LiveConfig {
 pub(crate) struct LiveState {
     pub(crate) tags: LocalTags,
     settings: Vec<SettingView>,
-    seeds: Vec<String>,
+    seeds: Vec<Seed>,
+    /// The suspicious entries of the file, as of the start or the latest reload.
+    misplaced_options: Vec<MisplacedOption>,
+}
+
+/// An address or a name that this member was told to contact.
+#[derive(Debug)]
+struct Seed {
+    text: String,
+    /// Whether the option `join` has named it, and not only a request or the option `multicast`.
+    is_configured: bool,
 }
 
 impl LiveConfig {
@@ -47,20 +55,20 @@ impl LiveConfig {
     ) -> Self {
         let settings =
             config::effective_settings(options, &plan.preset, &plan.config, &plan.extended, &defaults);
-        let state = LiveState { tags, settings, seeds: plan.seeds.clone() };
-        Self {
-            argv: std::env::args_os().collect(),
-            defaults,
-            options_among_tags: options.options_among_tags(),
-            state: Mutex::new(state),
-        }
+        let mut state =
+            LiveState { tags, settings, seeds: Vec::new(), misplaced_options: options.misplaced_options() };
+        state.add_configured_seeds(&plan.seeds);
+        Self { argv: std::env::args_os().collect(), defaults, state: Mutex::new(state) }
     }
 
-    /// Returns a warning while this member has a tag that was probably meant as an option.
+    /// Returns a warning if an entry of the file was probably meant as an option. Unsetting a tag ends its warning.
     pub(crate) fn misplaced_option(&self) -> Option<HealthWarning> {
-        let (_, text) =
-            self.options_among_tags.iter().find(|(key, _)| self.lock().tags.tags().contains_key(key))?;
-        Some(HealthWarning::new(WarningId::MisplacedOption, text.clone()))
+        let state = self.lock();
+        let is_in_effect = |entry: &&MisplacedOption| {
+            entry.tag.as_ref().is_none_or(|tag| state.tags.tags().contains_key(tag))
+        };
+        let entry = state.misplaced_options.iter().find(is_in_effect)?;
+        Some(HealthWarning::new(WarningId::MisplacedOption, entry.warning.clone()))
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, LiveState> {
@@ -117,7 +125,9 @@ impl LiveConfig {
             config::effective_settings(&options, &plan.preset, &plan.config, &plan.extended, &self.defaults);
 
         let mut state = self.lock();
-        let mut outcome = ReloadView::default();
+        state.misplaced_options = options.misplaced_options();
+
+        let mut outcome = ReloadView { warnings: plan.spelling.warnings.clone(), ..ReloadView::default() };
         for name in changed_settings(&state.settings, &settings) {
             if state.apply(&name, bruit, &args, &plan)? {
                 state.replace_setting(&name, &settings);
@@ -140,6 +150,26 @@ impl LiveConfig {
 }
 
 impl LiveState {
+    /// Returns the seeds from all sources, for `bruit peers list`.
+    pub(crate) fn seeds(&self) -> Vec<String> {
+        self.seeds.iter().map(|seed| seed.text.clone()).collect()
+    }
+
+    pub(crate) fn add_seeds(&mut self, texts: &[String]) {
+        for text in texts {
+            if self.seeds.iter().all(|seed| seed.text != *text) {
+                self.seeds.push(Seed { text: text.clone(), is_configured: false });
+            }
+        }
+    }
+
+    fn add_configured_seeds(&mut self, texts: &[String]) {
+        self.add_seeds(texts);
+        for seed in &mut self.seeds {
+            seed.is_configured |= texts.contains(&seed.text);
+        }
+    }
+
     /// Applies a changed setting. Returns `false` if the change needs a restart.
     fn apply(
         &mut self,
@@ -157,14 +187,15 @@ impl LiveState {
             "meta" => bruit.set_meta(args.meta.as_bytes()).map_err(|rejected| refused(&rejected))?,
             "log_level" => log::set_level(args.log_level),
             "join" => {
-                let new: Vec<_> =
-                    plan.seeds.iter().filter(|seed| !self.seeds.contains(seed)).cloned().collect();
+                let is_old =
+                    |text: &String| self.seeds.iter().any(|seed| seed.is_configured && seed.text == *text);
+                let new: Vec<_> = plan.seeds.iter().filter(|text| !is_old(text)).cloned().collect();
                 if new.is_empty() {
                     // Removing a seed needs a restart. Until then, the agent keeps contacting that seed.
                     return Ok(false);
                 }
                 bruit.join(&new).map_err(|error| refused(&error))?;
-                self.seeds.extend(new);
+                self.add_configured_seeds(&new);
             }
             "election.priority" if plan.config.election.mode != ElectionMode::Off => {
                 let command = Command::SetPriority(plan.config.election.priority);

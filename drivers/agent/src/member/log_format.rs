@@ -370,8 +370,8 @@ fn data_fields(notice: &Notice<'_>, context: &LogContext<impl Fn(NodeId) -> Memb
 pub(crate) fn reload_line(reloaded: &Result<ReloadView, String>) -> Line {
     match reloaded {
         Ok(outcome) => {
-            let fields = json!({ "applied": outcome.applied, "restart": outcome.restart });
-            Line::new("reloaded", outcome.text(), fields)
+            let level = if outcome.warnings.is_empty() { Level::INFO } else { Level::WARN };
+            Line::new("reloaded", outcome.text(), json!(outcome)).with_level(level)
         }
         Err(error) => {
             let text = format!("reload failed, configuration unchanged: {}", error.trim_end());

@@ -73,6 +73,7 @@ impl StartupPlan {
 
         let mut spelling = options.spelling.clone();
         spelling.warnings.extend(typing_warnings(args, options, &voters));
+        spelling.warnings.extend(options::lease_warning(&config));
         if seeds.is_empty() && multicast.is_none() && args.peers_file.is_none() {
             spelling
                 .check_lone_start(&voters, &config.cluster, args.state.as_deref())
@@ -188,7 +189,7 @@ fn seeds(join: &[String]) -> Result<Vec<String>, Failure> {
 /// Returns the warnings about values that are accepted, but probably do not mean what was intended.
 fn typing_warnings(args: &AgentArgs, options: &ResolvedOptions, voters: &[String]) -> Vec<String> {
     let lists = args.tag.iter().filter_map(|(key, value)| tag_warning(key, value));
-    let misplaced = options.options_among_tags().into_iter().map(|(_, warning)| warning);
+    let misplaced = options.misplaced_options().into_iter().map(|misplaced| misplaced.warning);
 
     let count = voters.len();
     let too_many_voters = (count > REPLICAS_MAX).then(|| {

@@ -366,3 +366,71 @@ fn config_check_rejects_more_voters_than_fit_in_a_roster() {
         assert_eq!(output.status.code(), Some(code), "{}", String::from_utf8_lossy(&output.stderr));
     }
 }
+
+/// The start of a file for an agent that `start` runs, with its control socket in `dir`.
+fn config_head(dir: &Path) -> String {
+    let control = dir.join("a.sock");
+    format!("cluster = 'shop'\nbind = '127.0.0.1:0'\njson = true\ncontrol = '{}'\n", control.display())
+}
+
+fn run_client(dir: &Path, args: &[&str]) -> String {
+    let output = bruit().args(args).arg("--control").arg(dir.join("a.sock")).output();
+    String::from_utf8(output.expect("the process runs").stdout).expect("valid UTF-8")
+}
+
+#[test]
+fn option_in_any_table_of_free_keys_gets_a_warning_also_at_a_reload() {
+    for table in ["tags", "on_query"] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let correct = format!("{}[{table}]\ndisk = 'df'\n", config_head(dir.path()));
+        let file = write_config(dir.path(), &correct);
+        let (_child, lines) = start(&file, &[], &[]);
+        lines.wait("up", |line| line["event"] == "up");
+
+        let remedy = format!("move it above [{table}]");
+        for (content, is_misplaced) in [(format!("{correct}keyring = '/keys'\n"), true), (correct, false)] {
+            write_config(dir.path(), &content);
+            assert_eq!(text(&check(&file)).contains(&remedy), is_misplaced, "{content}");
+            for command in ["reload", "health"] {
+                let output = run_client(dir.path(), &[command]);
+                assert_eq!(output.contains(&remedy), is_misplaced, "{command}: {output}");
+            }
+        }
+    }
+}
+
+#[test]
+fn seed_that_a_reload_adds_is_listed_once() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let head = config_head(dir.path());
+    let file = write_config(dir.path(), &head);
+    let (_child, lines) = start(&file, &[], &[]);
+    lines.wait("up", |line| line["event"] == "up");
+
+    let sockets = [(); 2].map(|()| std::net::UdpSocket::bind("127.0.0.1:0").expect("a port is free"));
+    let seeds = sockets.each_ref().map(|socket| socket.local_addr().expect("an address").to_string());
+    run_client(dir.path(), &["peers", "add", &seeds[0]]);
+
+    for count in [1, 2] {
+        write_config(dir.path(), &format!("{head}join = {:?}\n", &seeds[..count]));
+        assert_eq!(run_client(dir.path(), &["reload"]), "changed: join\n");
+        let listed = run_client(dir.path(), &["peers", "list"]);
+        assert_eq!(listed.lines().filter(|line| line.contains("given")).count(), count, "{listed}");
+    }
+}
+
+#[test]
+fn lease_above_a_minute_gets_a_warning_that_changes_neither_exit_code_nor_health() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let with_lease =
+        |lease| write_config(dir.path(), &format!("{}election.lease = '{lease}'", config_head(dir.path())));
+    assert!(!text(&check(&with_lease("1m"))).contains("long lease"));
+
+    let file = with_lease("61s");
+    assert!(text(&check(&file)).contains("operations.md#reduce-the-lease-duration"));
+    let (_child, lines) = start(&file, &[], &[]);
+    lines
+        .wait("the warning", |line| line["text"].as_str().is_some_and(|text| text.starts_with("long lease")));
+    let health = run_client(dir.path(), &["health"]);
+    assert!(health.contains("healthy") && !health.contains("lease"), "{health}");
+}

@@ -142,3 +142,41 @@ fn a_permanent_leave_can_stay_until_the_vote_is_removed() {
     assert!(c.cli_ok(&["leave", "--permanent", "--stay-on-timeout"]).contains("c is no longer a voter"));
     assert_eq!(c.wait_exit(), Some(0));
 }
+
+#[test]
+#[ignore = "long"]
+fn health_names_the_way_out_of_a_mistyped_lease_and_it_ends_the_wait() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let start = |name: &str, lease: &str, seeds: &[&str]| {
+        Agent::start_with(
+            dir.path(),
+            name,
+            seeds,
+            &["--voters", "a,b,c"],
+            &format!("[election]\nlease = '{lease}'"),
+        )
+    };
+    let restart = |mut agent: Agent, seed: &Agent| {
+        agent.signal("TERM");
+        agent.wait_exit();
+        start(&agent.name, "2s", &[&seed.addr])
+    };
+    let await_warning = |agents: &[&Agent], text: &str| {
+        let warns = |agent: &&Agent| String::from_utf8_lossy(&agent.cli(&["health"]).stdout).contains(text);
+        wait_until(text, || agents.iter().any(warns).then_some(()));
+    };
+
+    let a = start("a", "10m", &[]);
+    let [b, c] = ["b", "c"].map(|name| start(name, "2s", &[&a.addr]));
+    await_warning(&[&b], "because a has a longer lease");
+    await_warning(&[&c], "because a has a longer lease");
+
+    let a = restart(a, &b);
+    await_warning(&[&b, &c], "operations.md#correct-a-mistyped-lease");
+
+    let _restarted = [b, c].map(|agent| {
+        a.cli_ok(&["can-stop", &agent.name, "--wait", "1m"]);
+        restart(agent, &a)
+    });
+    a.cli_ok(&["lock", "job", "--wait", "1m", "--", "true"]);
+}

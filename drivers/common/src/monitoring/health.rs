@@ -386,6 +386,14 @@ pub fn long_wait(node: &Node, now: Time) -> Option<String> {
     let time = span(wait.remaining);
     let voter = wait.voter.map_or_else(|| "another voter".to_owned(), |id| node_label(node, id));
 
+    // Restarts make the voters forget the longer lease, which is safe only if it has granted no lock.
+    let remedy = if node.election().has_seen_longer_lease_used() {
+        "A voter has led under it, so only waiting is safe"
+    } else {
+        "Only waiting is safe, unless no majority of any roster has ever run with it; for that case, see \
+         docs/operations.md#correct-a-mistyped-lease"
+    };
+
     Some(match (wait.reason, wait.former_lease) {
         (WaitReason::Abstention, Some(former)) => format!(
             "long wait: {voter} abstains for another {time}, because it has voted under a lease of {}, whose locks may \
@@ -403,8 +411,7 @@ pub fn long_wait(node: &Node, now: Time) -> Option<String> {
         ),
         _ => format!(
             "long wait: no new locks or shards for up to {time}, because {voter} has or had a longer lease, whose locks \
-             may still be held; only waiting is safe. If it still has that lease, correct it, or the next election waits \
-             again"
+             may still be held. If it still has that lease, correct it, or the next election waits again. {remedy}"
         ),
     })
 }

@@ -98,7 +98,7 @@ pub enum WarningId {
     LongWait,
     /// A shard set is open, but the cluster has no voters.
     ShardsWithoutVoters,
-    /// A tag in the agent's file is named like an option, which therefore is not set.
+    /// A tag or a query hook in the agent's file is named like an option, which therefore is not set.
     MisplacedOption,
     /// A running voter's copy of the registers is far behind. Only the leader reports it.
     RegistersBehind,
