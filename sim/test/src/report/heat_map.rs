@@ -142,7 +142,7 @@ impl HeatMap<'_> {
                 let top = TOP + group.start * row_height;
                 if group.start > 0 {
                     let line = format!("M{left} {top}H{right}");
-                    let _ = writeln!(svg, "<path d=\"{line}\" stroke=\"{BACKGROUND}\" stroke-width=\"3\"/>");
+                    draw_partition_line(&line, svg);
                 }
 
                 let rows = group.len() * row_height;
@@ -174,14 +174,38 @@ impl HeatMap<'_> {
             x += 18;
         }
 
+        let _ = write!(svg, "<text x=\"{}\" y=\"{y}\">all</text>", x + 6);
+
+        // A member that is not running has no colour, so the background shows.
+        x += 48;
+        let _ = write!(
+            svg,
+            "<rect x=\"{x}\" y=\"{}\" width=\"18\" height=\"11\" fill=\"none\" stroke=\"{FAINT_TEXT_COLOUR}\"/>\
+             <text x=\"{}\" y=\"{y}\">not running</text>",
+            y - 10,
+            x + 24
+        );
+
+        if !self.splits.is_empty() {
+            x += 116;
+            draw_partition_line(&format!("M{x} {}h18", y - 4), svg);
+            let _ = write!(svg, "<text x=\"{}\" y=\"{y}\">partition</text>", x + 24);
+        }
+
         let _ = writeln!(
             svg,
-            "<text x=\"{}\" y=\"{y}\">all</text><text x=\"{}\" y=\"{y}\" text-anchor=\"end\">{}</text></g>",
-            x + 6,
+            "<text x=\"{}\" y=\"{y}\" text-anchor=\"end\">{}</text></g>",
             LEFT + COLUMNS,
             escaped(self.note)
         );
     }
+}
+
+fn draw_partition_line(path: &str, svg: &mut String) {
+    let _ = writeln!(
+        svg,
+        "<path d=\"{path}\" stroke=\"{TEXT_COLOUR}\" stroke-width=\"3\" stroke-dasharray=\"7 4\"/>"
+    );
 }
 
 fn draw_caption(group: &Range<usize>, x: usize, y: usize, svg: &mut String) {
