@@ -178,5 +178,7 @@ fn health_names_the_way_out_of_a_mistyped_lease_and_it_ends_the_wait() {
         a.cli_ok(&["can-stop", &agent.name, "--wait", "1m"]);
         restart(agent, &a)
     });
-    a.cli_ok(&["lock", "job", "--wait", "1m", "--", "true"]);
+    let lock =
+        bruit().env("BRUIT_CONTROL", &a.control).args(["lock", "job", "--wait", "1m", "--", "true"]).status();
+    assert!(lock.expect("the process runs").success());
 }
