@@ -294,7 +294,7 @@ fn limits(pointer: &str) -> String {
             }
 
             // Each error names only one upper bound. Retry with that value to find any stricter upper bound.
-            let mut value = Duration::from_secs(400 * 86_400);
+            let mut value = Duration::from_secs(100 * 365 * 86_400);
             while let Some(ConfigError::Exceeds { field: found, limit_field, limit, .. }) =
                 error_for(time(value))
             {

@@ -23,6 +23,7 @@ macro_rules! exemptions {
 
 exemptions! {
     // Each needs an injected fault or an operator's command, and quotes its limit in `docs/guarantees.md`.
+    // The changelog has the limits of earlier releases.
     safety {
         /// Two processes have had the id of a voter, or a voter has resumed from a snapshot (rule E8).
         DuplicateVoter: "Run each voter as one process",
@@ -33,17 +34,17 @@ exemptions! {
         /// A member has led under a roster whose successor one of its voters had lost with its disk.
         OutdatedRoster: "During a partition, it could adopt an outdated roster",
         /// Voters trust their disks, but most of them have lost theirs (rule E25).
-        LostFounders: "if most voters lose their directories, stop all members before you restart those voters",
+        LostFounders: "if most voters lose their directories, keep them stopped until you have [recovered]",
         /// A voter has restarted without its promises since the earlier token was issued (rule E5).
         ForgottenPromises: "Voters that restart have [persisted their votes]",
         /// The member has resumed from a snapshot, so its copy shares the boot of its original.
         ResumedSnapshot: "A process that resumes from a memory snapshot shares its boot with the original",
         /// A leader or the author of a forced roster reports no generation, while that roster has not reached all members.
-        OldReleaseLeader: "All voters must run [0.1.3 or later]",
+        OldReleaseLeader: "All voters must run 0.1.3 or later",
         /// A leader reports no generation, and a forced roster has started another one.
-        OldReleaseToken: "All voters must run [0.1.3 or later]",
+        OldReleaseToken: "All voters must run 0.1.3 or later",
         /// A member whose release predates generations follows the same roster (rule E17).
-        OldReleaseRoster: "All voters must run [0.1.3 or later]",
+        OldReleaseRoster: "All voters must run 0.1.3 or later",
         /// The receiver's release predates queries.
         OldReleaseQuery: "A release without queries delivers a query as a broadcast",
         /// A pause or a late tick has delayed the notice of a lost shard.
@@ -72,7 +73,7 @@ exemptions! {
         /// An operator has requested a recovery of the registers.
         Recovery: "and no [recovery](registers.md#recovery) runs",
         /// Disks were wiped or restored, so that no replica can notice the loss of a write (rule I2).
-        HiddenLoss: "Every disk that had the write is restored",
+        HiddenLoss: "if every disk that had the write is restored",
         /// Faults have destroyed all copies of the registers, and the leader's disk has no record of them.
         UninformedLeader: "a voter of each roster in use keeps a copy",
         /// The same, but a copy survives at a member that the leader does not know.

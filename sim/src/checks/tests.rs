@@ -65,10 +65,17 @@ fn every_check_is_documented() {
 
 #[test]
 fn every_safety_exemption_quotes_the_guarantees() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guarantees.md");
-    let page = fs::read_to_string(page).expect("the guarantees can be read");
-    let page = page.split_whitespace().collect::<Vec<_>>().join(" ");
+    let read = |path: &str| {
+        let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path));
+        page.expect("the page can be read").split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    let guarantees = read("../docs/guarantees.md");
+    let changelog = read("../CHANGELOG.md");
+    let (_, for_earlier_releases) =
+        changelog.split_once("## Guarantees with earlier releases").expect("the changelog has the section");
+
     for (name, quotation) in EXEMPTIONS {
+        let page = if name.starts_with("OldRelease") { for_earlier_releases } else { &guarantees };
         assert!(quotation.is_none_or(|text| page.contains(text)), "{name} quotes {quotation:?}");
     }
 }

@@ -44,8 +44,8 @@ pub struct ElectionConfig {
     /// failover time. At least four times `probe_timeout`, at most one hour.
     ///
     /// Electing a leader takes one lease duration after the leader crashes, and also after start-up. All
-    /// members must use the same value. A voter that restarts on its disk with a lower value abstains for five
-    /// former leases. If any voter has no disk, stop all voters for that long before you lower the value.
+    /// members must use the same value. To lower it, stop all voters for five former leases. A voter that
+    /// restarts on its disk with a lower value then abstains for that long again.
     ///
     /// Default 5 s (Chubby uses "a few seconds"), 1.25 s in `fast` (measured), 2 s in `local`, 15 s in `wan`.
     /// Choose a lease longer than four round trips and two disk writes.
