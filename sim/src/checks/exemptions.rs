@@ -23,7 +23,7 @@ macro_rules! exemptions {
 
 exemptions! {
     // Each needs an injected fault or an operator's command, and quotes its limit in `docs/guarantees.md`.
-    // The changelog has the limits of earlier releases.
+    // A limit of earlier releases may stand in the changelog instead.
     safety {
         /// Two processes have had the id of a voter, or a voter has resumed from a snapshot (rule E8).
         DuplicateVoter: "Run each voter as one process",

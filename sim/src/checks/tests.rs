@@ -75,8 +75,10 @@ fn every_safety_exemption_quotes_the_guarantees() {
         changelog.split_once("## Guarantees with earlier releases").expect("the changelog has the section");
 
     for (name, quotation) in EXEMPTIONS {
-        let page = if name.starts_with("OldRelease") { for_earlier_releases } else { &guarantees };
-        assert!(quotation.is_none_or(|text| page.contains(text)), "{name} quotes {quotation:?}");
+        let is_stated = |text: &str| {
+            guarantees.contains(text) || name.starts_with("OldRelease") && for_earlier_releases.contains(text)
+        };
+        assert!(quotation.is_none_or(is_stated), "{name} quotes {quotation:?}");
     }
 }
 
