@@ -359,7 +359,8 @@ impl Driver {
             self.on_status_change();
         }
         if self.node.phase() != phase {
-            // The node withdraws its requests for locks without a notice when it leaves, as for an inactive domain.
+            // The node withdraws its requests for locks without a notice when it leaves, as for an inactive
+            // domain.
             self.waiters.wake_all();
         }
         self.halt_if_finished();

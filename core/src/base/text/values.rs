@@ -6,8 +6,8 @@ use core::time::Duration;
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
-/// The names of each unit of time, and its length in nanoseconds. All are in lower case, because other tools read
-/// `M` as a month.
+/// The names of each unit of time, and its length in nanoseconds. All are in lower case, because other tools
+/// read `M` as a month.
 const TIME_UNITS: [(&[&str], u64); 10] = [
     (&["ns", "nsec", "nanos"], 1),
     (&["us", "µs", "usec"], 1_000),
@@ -64,7 +64,8 @@ pub fn size(text: &str) -> Result<u64, String> {
     })
 }
 
-/// Spells a choice like `example`, which is another choice of the same setting: as `two-words` or as `TwoWords`.
+/// Spells a choice like `example`, which is another choice of the same setting: as `two-words` or as
+/// `TwoWords`.
 #[doc(hidden)]
 #[must_use]
 pub fn choice(typed: &str, example: &str) -> String {

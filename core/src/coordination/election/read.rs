@@ -114,8 +114,8 @@ impl View<'_> {
         self.membership.peers().has_other_lease(member)
     }
 
-    /// Returns whether this node has seen a voter lead under a longer lease than its own. `false` does not prove
-    /// that no voter has done so.
+    /// Returns whether this node has seen a voter lead under a longer lease than its own. `false` does not
+    /// prove that no voter has done so.
     #[doc(hidden)]
     #[must_use]
     pub const fn has_seen_longer_lease_used(self) -> bool {

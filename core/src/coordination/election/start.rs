@@ -176,7 +176,8 @@ impl Election {
             self.waits.on_rejoined(cx.now);
             self.summary_store.reset();
 
-            // A restart must not resume the votes that the leave has saved. A greater ballot voids them (rule E25).
+            // A restart must not resume the votes that the leave has saved. A greater ballot voids them (rule
+            // E25).
             if self.summary_writes > 0 {
                 self.ballot.cover(0, 0, cx);
             }

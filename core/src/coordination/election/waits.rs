@@ -224,8 +224,8 @@ impl Waits {
 
     /// Starts the abstention when this process takes its id, because another process may have voted until then.
     pub(super) fn on_started(&mut self, has_ballot: bool, now: Time) {
-        // A disk with a ballot also has its lease, unless a release before 0.1.6 wrote it. If its history is not
-        // complete, the previous process may have stopped while it outwaited the votes of a stand-in.
+        // A disk with a ballot also has its lease, unless a release before 0.1.6 wrote it. If its history is
+        // not complete, the previous process may have stopped while it outwaited the votes of a stand-in.
         let knows_votes = has_ballot && self.history.complete_for.is_some();
         self.unknown_votes_before = (!knows_votes).then_some(now);
         self.abstention = self.own_abstention(now);

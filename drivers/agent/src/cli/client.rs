@@ -230,8 +230,8 @@ pub(crate) enum ClientCommand {
     /// cannot see a voter behind a network partition or with other keys, so make sure that the others have
     /// stopped, or a lock can have two holders. It is safe to repeat the command.
     ///
-    /// Leave five former leases between a rolling reduction of the lease and this command, in either order. If
-    /// you cannot finish the reduction, first stop all voters for that long.
+    /// Leave five former leases between a rolling reduction of the lease and this command, in either order.
+    /// If you cannot finish the reduction, first stop all voters for that long.
     ///
     /// Exit codes: 0 recovered, 1 refused or timed out, 2 no agent reachable, 3 usage error, 5 outcome unknown.
     Recover {

@@ -189,8 +189,8 @@ fn flag_values(flags: &ArgMatches, option: &AgentOption) -> Vec<String> {
 }
 
 impl ResolvedOptions {
-    /// Returns the entries that are named like an option, in all tables that accept any key. In TOML, every line
-    /// after a header such as `[tags]` belongs to that table.
+    /// Returns the entries that are named like an option, in all tables that accept any key. In TOML, every
+    /// line after a header such as `[tags]` belongs to that table.
     pub(crate) fn misplaced_options(&self) -> Vec<MisplacedOption> {
         const LIKELY_TAGS: [&str; 5] = ["zone", "name", "id", "meta", "priority"];
         let Some(file) = &self.file else { return Vec::new() };

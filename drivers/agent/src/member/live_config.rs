@@ -61,7 +61,8 @@ impl LiveConfig {
         Self { argv: std::env::args_os().collect(), defaults, state: Mutex::new(state) }
     }
 
-    /// Returns a warning if an entry of the file was probably meant as an option. Unsetting a tag ends its warning.
+    /// Returns a warning if an entry of the file was probably meant as an option. Unsetting a tag ends its
+    /// warning.
     pub(crate) fn misplaced_option(&self) -> Option<HealthWarning> {
         let state = self.lock();
         let is_in_effect = |entry: &&MisplacedOption| {

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use crate::support::{Agent, command, skip};
+use crate::support::{Agent, skip};
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(239, 255, 66, 119);
 
@@ -56,7 +56,7 @@ fn lone_agent_joins_the_group_again_on_a_new_interface() {
         joined && ip link del near && create && joined && echo joined"#;
 
     let dir = tempfile::tempdir().expect("a directory");
-    let mut unshare = command("unshare");
+    let mut unshare = crate::support::command("unshare");
     unshare.args(["-Urnpf", "--kill-child", "sh", "-c", SCRIPT, env!("CARGO_BIN_EXE_bruit")]).arg(dir.path());
     match unshare.output() {
         Ok(output) if output.stdout.starts_with(b"created") => {

@@ -1,8 +1,8 @@
 //! Overrides individual settings of a preset from text. Errors name the unknown or invalid setting.
 //!
 //! A duration is a string such as `"500ms"` or `"1h30m"`, and a size may be one such as `"16 MiB"`. An enum
-//! variant is given by name, in any letter case, or, if it has settings, as a table `{ name = { settings } }`.
-//! Omitted settings keep their values. If the override selects a different enum variant, that variant's
+//! variant is given by name, in any letter case, or, if it has settings, as a table `{ name = { settings }
+//! }`. Omitted settings keep their values. If the override selects a different enum variant, that variant's
 //! omitted settings take their values from the broadcast preset that uses the variant. An optional duration
 //! may also be `"off"`.
 

@@ -1,6 +1,7 @@
 //! Keeps the membership in a multicast group when its interface is deleted and created again.
 //!
-//! A membership ends with its interface, and no call reports that. The event loop therefore renews it regularly.
+//! A membership ends with its interface, and no call reports that. The event loop therefore renews it
+//! regularly.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -11,7 +12,8 @@ use socket2::{Domain, Socket, Type};
 
 use crate::socket::NodeSocket;
 
-/// The interval between renewals, and thus about the longest time for which a member misses the group's datagrams.
+/// The interval between renewals, and thus about the longest time for which a member misses the group's
+/// datagrams.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A group, and the address or the index of its interface.
@@ -60,8 +62,9 @@ impl JoinedGroup {
 #[derive(Debug, Default)]
 pub(crate) struct Renewal {
     due: Time,
-    /// Linux keeps the receiver's memberships on deleted interfaces. They block a join on an interface with the same
-    /// index, and after 20 they block every join. But it delivers the datagrams of a group that any socket has joined.
+    /// Linux keeps the receiver's memberships on deleted interfaces. They block a join on an interface with
+    /// the same index, and after 20 they block every join. But it delivers the datagrams of a group that any
+    /// socket has joined.
     holder: Option<Socket>,
 }
 
@@ -70,8 +73,8 @@ impl Renewal {
         now >= self.due
     }
 
-    /// Joins the socket's group again, if it has one. Errors are expected: all calls fail without the interface,
-    /// and the receiver's join also fails if nothing has changed.
+    /// Joins the socket's group again, if it has one. Errors are expected: all calls fail without the
+    /// interface, and the receiver's join also fails if nothing has changed.
     pub(crate) fn renew(&mut self, socket: &NodeSocket, now: Time) {
         self.due = now + RENEWAL_INTERVAL;
         let (Some(JoinedGroup { membership, receiver }), Ok(sending)) = (&socket.group, socket.options())
@@ -84,7 +87,8 @@ impl Renewal {
             let _ = sending.set_multicast_if_v4(interface);
         }
 
-        // The old holder must close first, or it would end the new membership on an interface with the old index.
+        // The old holder must close first, or it would end the new membership on an interface with the old
+        // index.
         self.holder = None;
         let _ = membership.add_to(receiver);
         self.holder = membership.hold().ok();
