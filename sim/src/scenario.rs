@@ -317,6 +317,7 @@ impl Scenario {
 
         let schedule = self.schedule();
         schedule.validate()?;
+        schedule.validate_order()?;
         if self.steps.iter().any(|step| step.op == crate::Op::HealQuorumFirst) {
             return Err("`heal-quorum-first` applies only to plans; use `expect` steps in a scenario".into());
         }
@@ -403,6 +404,21 @@ mod tests {
                 Scenario::parse(&format!("{HEAD}nodes = 3\n{steps}")).expect("the scenario is valid");
             let outcome = run(&scenario, 1, vec![Box::new(KnowsGeneration(knows))]);
             assert_eq!(outcome.verdict, Verdict::Passed);
+        }
+    }
+
+    #[test]
+    fn steps_with_the_same_time_run_in_the_order_of_the_file() {
+        let steps = "step = [
+            { at = '1s', op = 'spawn', count = 1 },
+            { at = '1s', op = 'crash', node = 'n2' },
+            { at = '1s', op = 'restart', node = 'n2', memory = 'disk' },
+            { at = '9s', op = 'kv', node = 'n2', key = 1, bytes = 10 },
+            { at = '9s', op = 'expect', that = { kv-present = 1 }, within = '1s' },
+        ]";
+        let scenario = Scenario::parse(&format!("{HEAD}nodes = 1\n{steps}")).expect("the scenario is valid");
+        for seed in 0..5 {
+            assert_eq!(run(&scenario, seed, Vec::new()).verdict, Verdict::Passed, "seed {seed}");
         }
     }
 

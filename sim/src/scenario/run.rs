@@ -98,7 +98,7 @@ fn run_in(
 
 fn run_steps(sim: &mut Sim<Node>, scenario: &Scenario) -> Result<(), Violation> {
     sim.set_network(scenario.network.clone())?;
-    sim.schedule_all(&scenario.steps)?;
+    sim.schedule_in_order(&scenario.steps)?;
     sim.spawn_many(scenario.nodes)?;
 
     // Expectations are evaluated only at trace events, which are rare in an idle cluster.

@@ -57,6 +57,29 @@ fn plans_and_scenarios_have_the_same_limits() {
 }
 
 #[test]
+fn a_step_must_follow_the_spawn_of_its_process() {
+    let spawn = "op = 'spawn', count = 1";
+    let crash = "op = 'crash', node = 'n4'";
+    let validate = |first: &str, at: &str, second: &str| {
+        scenario(&format!("{first} }}, {{ at = '{at}', {second}"))
+            .validate()
+            .map_err(|error| error.to_string())
+    };
+
+    assert_eq!(validate(spawn, "1s", crash), Ok(()));
+    assert_eq!(validate(crash, "0s", spawn), Ok(()));
+    for refused in [validate(crash, "1s", spawn), validate(spawn, "0s", crash)] {
+        assert!(refused.is_err_and(|error| error.contains("(crash): names n4 before it starts")));
+    }
+
+    let every =
+        format!("op = 'every', period = '2s', until = '8s', do = [{{ op = 'heal-all' }}, {{ {crash} }}]");
+    assert_eq!(validate(&every, "2s", spawn), Ok(()));
+    assert!(validate(&every, "4s", spawn).is_err());
+    assert_eq!(validate("op = 'partition', partition.isolate.nodes = 'n4'", "2s", spawn), Ok(()));
+}
+
+#[test]
 fn plan_with_loss_above_100_percent_is_rejected() {
     let mut plan = Plan::draw(1);
     plan.network.link = plan.network.link.with_loss(2_000_000);

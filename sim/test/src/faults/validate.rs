@@ -78,6 +78,27 @@ impl Schedule<'_> {
         }
     }
 
+    /// Checks that no step of a scenario needs a process before that process starts.
+    #[doc(hidden)]
+    pub fn validate_order(&self) -> Result<(), String> {
+        let births: Vec<_> = self.acts.iter().zip(1..).filter(|(act, _)| act.op.births() > 0).collect();
+        let started_before = |at: Duration, number: u64| {
+            let earlier = births.iter().filter(|(birth, position)| (birth.at, *position) < (at, number));
+            u64::from(self.nodes) + earlier.map(|(birth, _)| u64::from(birth.op.births())).sum::<u64>()
+        };
+
+        let mut number = 0;
+        self.validate_each(|act| {
+            number += 1;
+            for (at, op) in first_applications(act) {
+                if let Some(node) = first_unknown(&op.required_processes(), started_before(at, number)) {
+                    return Err(format!("names {node} before it starts; move this step after its `spawn`"));
+                }
+            }
+            Ok(())
+        })
+    }
+
     fn processes(&self) -> u64 {
         u64::from(self.nodes) + self.acts.iter().map(|act| u64::from(act.op.births())).sum::<u64>()
     }
@@ -96,6 +117,12 @@ impl Schedule<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns each operation of an act, with the time at which it is first applied.
+fn first_applications(act: &Act) -> Vec<(Duration, &Op)> {
+    let Op::Every { period, ops, .. } = &act.op else { return vec![(act.at, &act.op)] };
+    (0..).map(|turn| act.at.saturating_add(period.saturating_mul(turn))).zip(ops).collect()
 }
 
 fn first_unknown(named: &[Index], processes: u64) -> Option<Index> {

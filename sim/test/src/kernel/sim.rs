@@ -309,17 +309,23 @@ impl<P: Process> Sim<P> {
     /// The seed determines the order of operations that are scheduled for the same time. Use different times
     /// if the order matters.
     pub fn schedule(&mut self, at: Time, op: Op) {
+        self.schedule_with_tie(at, self.next_tie(), op);
+    }
+
+    /// Returns the tie-breaker that the seed gives to the next scheduled operation.
+    pub(crate) fn next_tie(&self) -> u64 {
+        mix(self.engine.tie_breaker_seed, self.plan.len() as u64)
+    }
+
+    /// Schedules an operation. Those with the same time and tie-breaker run in the order of these calls.
+    pub(crate) fn schedule_with_tie(&mut self, at: Time, tie: u64, op: Op) {
         let number = u32::try_from(self.plan.len()).expect("fewer than 2^32 scheduled operations");
         if matches!(op, Op::Replay { .. }) {
             self.record();
         }
 
         self.plan.push(Some(op));
-        self.engine.queue.push(
-            at.max(self.cluster.now),
-            mix(self.engine.tie_breaker_seed, number.into()),
-            Due::Op(number),
-        );
+        self.engine.queue.push(at.max(self.cluster.now), tie, Due::Op(number));
     }
 
     /// Runs the simulation for this long.

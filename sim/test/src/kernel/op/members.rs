@@ -20,6 +20,26 @@ impl Op {
         subjects
     }
 
+    /// Returns the [subjects](Self::subjects) that must have started when the operation is applied. The others
+    /// appear only in rules of the network, in settings and in expectations, which wait for their process.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "most operations act on their process")]
+    pub(crate) fn required_processes(&self) -> Vec<Index> {
+        match self {
+            Self::Voters { node, .. } => vec![*node],
+            Self::Cut { .. }
+            | Self::BreakLink { .. }
+            | Self::Network { .. }
+            | Self::Thief { .. }
+            | Self::Former { .. }
+            | Self::WithoutCoordination { .. }
+            | Self::SetFor { .. }
+            | Self::CrashAtWrite { .. }
+            | Self::Expect { .. } => Vec::new(),
+            _ if self.affects_startup() => Vec::new(),
+            _ => self.subjects(),
+        }
+    }
+
     /// Calls `visit` for each process that the operation names, and removes the process if `visit` returns
     /// false. Returns whether the remaining operation is still meaningful.
     #[doc(hidden)]
