@@ -7,6 +7,7 @@
 
 extern crate alloc;
 
+mod aimed;
 mod allocations;
 mod broadcast;
 #[cfg(any(clippy, not(debug_assertions)))]

@@ -1,12 +1,14 @@
 //! The verdicts of an application test. Each option must reject its smallest wrong application, and pass a right one.
 
+use core::net::SocketAddr;
 use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
+use std::sync::Arc;
 
-use bruit_core::{Node, Write};
+use bruit_core::{Node, Notice, Write};
 use bruit_sim::faults::Kind;
 use bruit_sim::testing::{DEPLOYMENT_FAULTS, Situation, Summary, Test};
-use bruit_sim::{App, Cluster, Context, Process, Random, check};
+use bruit_sim::{App, Cluster, Context, Port, Process, Random, check, check_with};
 
 use crate::support::{millis, secs};
 
@@ -17,7 +19,7 @@ impl App for Empty {}
 
 /// Returns a test of one seed on one member, without faults or shrinking.
 fn calm<A: App>(new: fn() -> A) -> Test<A> {
-    check(new).nodes(1..=1).seeds(0..1).faults([]).shrink_for(Duration::ZERO)
+    check(new).nodes(1..=1).seeds(0..1).faults([]).without_aimed_runs().shrink_for(Duration::ZERO)
 }
 
 /// Returns the failure of a test, with single spaces between its words.
@@ -82,6 +84,121 @@ fn progress_rejects_work_that_ended_before_the_healing() {
     let test =
         calm(Quitter::default).within(secs(5)).progress("work", |run| run.apps().map(|app| app.done).sum());
     assert!(failure_text(&test).contains("still false 5s after all faults healed"));
+}
+
+/// Works only on request.
+#[derive(Debug, Default)]
+struct Server {
+    served: u64,
+}
+
+impl App for Server {}
+
+fn served(test: Test<Server>) -> Test<Server> {
+    test.within(secs(5)).progress("requests are served", |run| run.apps().map(|app| app.served).sum())
+}
+
+#[test]
+fn progress_sends_requests_until_the_count_increases() {
+    let test = served(calm(Server::default)).workload(|server, _| server.served += 1);
+    test.run_bytes(&[]);
+    test.run();
+
+    let text = failure_text(&served(calm(Server::default)).workload(|_, _| {}));
+    assert!(text.contains("still false 5s after the requests resumed"), "{text}");
+}
+
+#[test]
+fn the_requests_of_progress_cannot_repair_a_finally_property() {
+    let test = served(calm(Server::default)).workload(|server, _| server.served += 1);
+
+    // The first evaluation is at the healing, so only a later request makes the property true.
+    let at_healing = std::sync::OnceLock::new();
+    let test = test.finally("repaired", move |run| {
+        let served: u64 = run.apps().map(|app| app.served).sum();
+        served > *at_healing.get_or_init(|| served)
+    });
+    assert!(failure_text(&test).contains("fails: repaired still false 5s after all faults healed"));
+}
+
+/// Answers some notices with a write or a broadcast of its own.
+#[derive(Debug)]
+struct Echo(fn(&Notice<'_>, &mut Context<'_>));
+
+impl App for Echo {
+    fn notice(&mut self, notice: Notice<'_>, cx: &mut Context<'_>) {
+        self.0(&notice, cx);
+    }
+}
+
+fn write_key(cx: &mut Context<'_>) {
+    _ = cx.kv([Write::put("count", "1")]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_loop_of_notices_fails_with_the_repeated_notice() {
+    let loops: [(&str, fn() -> Echo); 3] = [
+        ("KvChanged", || Echo(|notice, cx| _ = matches!(notice, Notice::KvChanged).then(|| write_key(cx)))),
+        ("StoreChanged", || {
+            Echo(|notice, cx| {
+                let value = cx.random().next_u64().to_string();
+                _ = matches!(notice, Notice::StoreChanged).then(|| cx.put("key", value));
+            })
+        }),
+        ("Delivered", || {
+            Echo(|notice, cx| {
+                _ = matches!(notice, Notice::Delivered { .. }).then(|| cx.broadcast("echo", ""))
+            })
+        }),
+    ];
+
+    for (notice, new) in loops {
+        let test = calm(new).nodes(2..=2).workload(|_, cx| {
+            write_key(cx);
+            _ = cx.put("key", "");
+            _ = cx.broadcast("echo", "");
+        });
+        let text = failure_text(&test);
+        assert!(text.starts_with("seed 0 fails: time advances"), "{text}");
+        assert!(text.contains(&format!("`Notice::{notice}` still repeats")), "{text}");
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_loop_of_notices_fails_a_fuzzers_input() {
+    let failure = calm(|| Echo(|_, cx| write_key(cx))).try_run_bytes(&[]).expect_err("the application loops");
+    assert_eq!(failure.violation.check, "time advances");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_large_burst_of_notices_is_no_loop() {
+    /// Answers each change that a request has made with a write of its own.
+    #[derive(Debug, Default)]
+    struct Importer {
+        unanswered: u32,
+        answered: u32,
+    }
+    impl App for Importer {
+        fn notice(&mut self, notice: Notice<'_>, cx: &mut Context<'_>) {
+            if matches!(notice, Notice::KvChanged) && self.unanswered > 0 {
+                self.unanswered -= 1;
+                self.answered += 1;
+                write_key(cx);
+            }
+        }
+    }
+
+    const BURST: u32 = 30_000;
+    let test = calm(Importer::default).workload(|importer, cx| {
+        if importer.answered == 0 {
+            importer.unanswered = BURST;
+            (0..BURST).for_each(|_| write_key(cx));
+        }
+    });
+    test.finally("all notices arrive", |run| run.apps().all(|app| app.answered == BURST)).run();
 }
 
 #[test]
@@ -173,6 +290,72 @@ fn a_timeline_shows_a_map_write_once_and_escapes_the_applications_text() {
     assert!(!text.contains("has version") && !text.contains('\u{1b}') && text.contains("[2J\\nb"), "{text}");
 }
 
+#[test]
+fn a_timeline_shows_the_datagram_and_the_member_of_a_panic() {
+    #[derive(Debug)]
+    struct Fragile;
+    impl App for Fragile {
+        fn datagram(&mut self, _: SocketAddr, _: Port, _: &[u8], cx: &mut Context<'_>) {
+            cx.note("parsing");
+            panic!("an unexpected answer");
+        }
+    }
+
+    // The nodes carry a datagram to another member. One to the sender itself takes the application's port.
+    for receiver in ["n1", "n2"] {
+        let test = calm(|| Fragile).nodes(2..=2).workload(move |_, cx| {
+            let member = cx.node().live_members().find(|member| member.id.to_string() == receiver);
+            if let Some(addr) = member.map(|member| member.addr).filter(|_| cx.index().0 == 0) {
+                cx.send(Port(1), addr, format!("ask\u{1b}{}", "7".repeat(96)).as_bytes());
+            }
+        });
+
+        let text = failure_text(&test);
+        let datagram =
+            format!("receives a datagram from n1: \"ask\\u{{1b}}{}\" .. (100 bytes)", "7".repeat(36));
+        for line in [datagram.as_str(), "notes: parsing", "panic fails"] {
+            assert!(text.contains(&format!("{receiver} {line}")), "{line}: {text}");
+        }
+    }
+}
+
+#[test]
+fn the_text_and_the_report_show_the_state_at_the_failure() {
+    #[derive(Debug)]
+    struct Holder(Arc<AtomicU64>);
+    impl App for Holder {}
+
+    let test =
+        check_with(Arc::default, Holder).nodes(2..=2).seeds(0..1).faults([]).shrink_for(Duration::ZERO);
+    let failure = test
+        .workload(|holder, _| holder.0.store(7, Ordering::Relaxed))
+        .always("unchanged", |run| run.shared::<Arc<AtomicU64>>().load(Ordering::Relaxed) == 0)
+        .try_run()
+        .expect_err("a request changes the state");
+    assert_eq!(failure.to_string().matches("Holder(7)").count(), 2, "{failure}");
+
+    let page = std::fs::read_to_string(failure.report.expect("the report was written"));
+    assert!(page.is_ok_and(|page| page.contains("Holder(7)")));
+}
+
+#[test]
+#[ignore = "long"]
+fn a_lost_member_is_no_restart_and_has_no_final_view() {
+    let test = calm(Empty::default).nodes(3..=3).seeds(0..10).lose_a_member();
+    let summary = test.try_run_with_summary().expect("it has no property");
+    assert!(summary.runs_with(Situation::LostMember) > 0);
+    assert_eq!(summary.runs_with(Situation::Restart), 0);
+
+    // A member that is lost during a partition has marked the others down.
+    let test =
+        test.faults([Kind::Isolation]).within(secs(1)).finally("all run", |run| run.apps().count() == 3);
+    for failure in (0..40).filter_map(|seed| test.clone().seeds(seed..seed + 1).try_run().err()) {
+        let lost =
+            failure.story.iter().find(|line| line.text.contains("never returns")).expect("a member is lost");
+        assert!(!failure.story.iter().any(|line| line.kind == "view" && line.node == lost.node), "{failure}");
+    }
+}
+
 /// Caches one key of the KV store.
 #[derive(Debug, Default)]
 struct Cache(Option<Vec<u8>>);
@@ -182,7 +365,7 @@ impl App for Cache {
         cx.wake_in(secs(1));
     }
 
-    fn notice(&mut self, _: bruit_core::Notice<'_>, cx: &mut Context<'_>) {
+    fn notice(&mut self, _: Notice<'_>, cx: &mut Context<'_>) {
         self.0 = cx.node().kv().get("cached").map(<[u8]>::to_vec);
     }
 

@@ -25,6 +25,7 @@ use bruit_core::{Command, MemberChange, Notice, Time};
 
 use crate::base::Index;
 use crate::base::names::print_group;
+use crate::faults::app::FIRST_LATE_REQUEST;
 use crate::kernel::{Check, Cluster, Happening, Violation};
 use crate::network::{BRUIT_PORT, DropReason, Fate};
 use crate::process::Process;
@@ -121,6 +122,7 @@ impl Record {
         self.silence.observe(event, cluster);
         self.observe_outcomes(event);
         self.observe_leases(event);
+        self.observe_datagrams(event, cluster);
 
         // Record map changes as soon as the node produces an output. A check may fail at that output, and the
         // run then ends before the `Handled` event.
@@ -156,6 +158,7 @@ impl Record {
         match event {
             Happening::Crashed { node } if cluster.departed.contains(node) => {
                 self.keys.forget(*node);
+                self.views.forget(*node);
                 self.add(
                     Some(*node),
                     "crash",
@@ -197,6 +200,10 @@ impl Record {
                 let text = format!("loses its datagram to {to}: {}", network::contents(bytes));
                 self.add(Some(*from), "loss", text, vec![*from], Relevance::IfRare);
             }
+            Happening::Requested { node, number: FIRST_LATE_REQUEST.. } => {
+                let text = "receives a request after the healing".to_owned();
+                self.add(Some(*node), "late", text, vec![*node], Relevance::Always);
+            }
             // Count the initial processes instead of giving each start a line.
             Happening::Started { .. } if self.now == Time::ZERO => self.members += 1,
             Happening::Command { .. } if self.now == Time::ZERO => {}
@@ -215,6 +222,24 @@ impl Record {
                 }
             }
         }
+    }
+
+    /// Records the datagrams that an application receives, from another member or on a port of its own.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few events carry an application's datagram")]
+    fn observe_datagrams<P: Process>(&mut self, event: &Happening<'_>, cluster: &Cluster<P>) {
+        let (node, from, bytes) = match *event {
+            Happening::Notice { node, notice: Notice::Datagram { from, bytes, .. } } => {
+                let sender = cluster.owner(*from).map_or_else(|| from.to_string(), |owner| owner.to_string());
+                (node, sender, &bytes[..])
+            }
+            Happening::Delivered { from, to, port, bytes, .. } if port != BRUIT_PORT => {
+                (to, from.to_string(), bytes)
+            }
+            _ => return,
+        };
+
+        let text = format!("receives a datagram from {from}: {}", timeline::excerpt(bytes));
+        self.add(Some(node), "datagram", text, vec![node], Relevance::Always);
     }
 
     /// Records the end of each leadership of a running member, because its application may not have noticed.

@@ -106,13 +106,15 @@ pub struct About {
     again: Option<String>,
     violation: Option<Violation>,
     judged: Vec<(&'static str, u64)>,
+    /// The name and the final state of each application.
+    pub(crate) apps: Vec<(String, String)>,
 }
 
 impl About {
     /// Creates a summary from the title and the end time of a run. The summary has no violation by default.
     #[must_use]
     pub fn new(title: impl Into<String>, end: Time) -> Self {
-        Self { title: title.into(), end, again: None, violation: None, judged: Vec::new() }
+        Self { title: title.into(), end, again: None, violation: None, judged: Vec::new(), apps: Vec::new() }
     }
 
     /// Sets the command that reproduces the run.

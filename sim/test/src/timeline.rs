@@ -18,6 +18,9 @@ use crate::kernel::{Check, Cluster, Happening, Violation};
 use crate::network::{BRUIT_PORT, Fate};
 use crate::process::Process;
 
+/// The length of the longest text that a line quotes.
+const QUOTED_MAX: usize = 40;
+
 /// One line of a timeline.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Line {
@@ -291,8 +294,19 @@ pub(crate) fn describe_payload(topic: &str, payload: &[u8]) -> String {
         format!(" on topic {}", bruit_core::text::escaped(topic))
     };
     match core::str::from_utf8(payload) {
-        Ok(text) if text.len() <= 40 && !text.contains(char::is_control) => format!("{topic} \"{text}\""),
+        Ok(text) if text.len() <= QUOTED_MAX && !text.contains(char::is_control) => {
+            format!("{topic} \"{text}\"")
+        }
         Ok(_) | Err(_) => format!("{topic} ({} bytes)", payload.len()),
+    }
+}
+
+/// Quotes the beginning of a text, or returns the length of other bytes. The caller escapes the result.
+pub(crate) fn excerpt(bytes: &[u8]) -> String {
+    let Ok(text) = core::str::from_utf8(bytes) else { return format!("{} bytes", bytes.len()) };
+    match text.char_indices().nth(QUOTED_MAX) {
+        Some((end, _)) => format!("\"{}\" .. ({} bytes)", &text[..end], bytes.len()),
+        None => format!("\"{text}\""),
     }
 }
 

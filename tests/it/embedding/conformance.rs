@@ -183,7 +183,7 @@ fn simulated(results: &Results) -> Test<Probe> {
     let shared = Arc::clone(results);
     let test =
         bruit_sim::check(move || Probe { results: Arc::clone(&shared), is_first: true, ..Probe::default() });
-    test.nodes(2..=2).voters(1).seeds(0..1).faults([]).workload(Probe::on_shutdown)
+    test.nodes(2..=2).voters(1).seeds(0..1).faults([]).without_aimed_runs().workload(Probe::on_shutdown)
 }
 
 #[test]
@@ -317,7 +317,7 @@ fn datagrams_arrive_directly_after_an_outage_in_the_simulator() -> Result<(), Vi
 
 #[test]
 fn test_warns_of_a_datagram_that_a_host_cannot_deliver() {
-    let test = bruit_sim::check(Probe::default).nodes(2..=2).seeds(0..1).faults([]);
+    let test = bruit_sim::check(Probe::default).nodes(2..=2).seeds(0..1).faults([]).without_aimed_runs();
     let test = test.workload(|_, cx| peer(cx).into_iter().for_each(|peer| cx.send(PORT, peer, &[0; 1_400])));
     let warnings = test.try_run_with_summary().expect("a warning is no failure").warnings();
     assert!(warnings.concat().contains("a host would not deliver"), "{warnings:?}");

@@ -124,6 +124,7 @@ fn count(storage: Storage, seeds: Range<u64>) -> Tally {
             .nodes(5..=5)
             .voters(3)
             .seeds(seed..seed + 1)
+            .without_aimed_runs()
             .shrink_for(Duration::ZERO)
             .finally("the counter has advanced", move |cluster| {
                 let mut notes = collected.lock().expect("no holder panics");

@@ -47,10 +47,10 @@ pub(super) fn shorten(lines: Vec<Line>) -> Vec<Line> {
     shortened
 }
 
-/// Returns what the repetitions of a note or a write have in common: a note's words, or the key.
+/// Returns what the repetitions of a line have in common: its words, or the key of a write.
 fn pattern(line: &Line) -> Option<(String, bool)> {
     match line.kind {
-        "note" => Some((line.text.replace(|c: char| c.is_ascii_digit(), ""), false)),
+        "note" | "datagram" | "late" => Some((line.text.replace(|c: char| c.is_ascii_digit(), ""), false)),
         "key" => Some((line.text.split(['"', ',']).next()?.to_owned(), is_local_write(line))),
         _ => None,
     }

@@ -36,6 +36,11 @@ pub(super) struct Views {
 }
 
 impl Views {
+    /// Drops the view of a member that never returns.
+    pub(super) fn forget(&mut self, observer: Index) {
+        self.states.retain(|(viewer, _), _| *viewer != observer);
+    }
+
     /// Describes the members that an observer has begun to hide. A member that stays hidden at its return
     /// causes no notice, so this inspects the view.
     pub(super) fn newly_hidden<P: Process>(

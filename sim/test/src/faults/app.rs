@@ -21,6 +21,9 @@ pub(super) const FAULTS_NEEDING_THREE_NODES: [Kind; 6] =
 /// The probability of each kind of fault, in parts per million.
 const FAULT_PROBABILITY_PPM: u32 = 300_000;
 
+/// The number of the first request after the healing. It is above those of every plan.
+pub(crate) const FIRST_LATE_REQUEST: u64 = 1 << 32;
+
 /// Generates the plan of a seed, with a random subset of `faults`.
 pub(crate) fn generate(seed: u64, nodes: &RangeInclusive<u32>, faults: &[Kind], has_requests: bool) -> Plan {
     let mut random = Random::of(seed, Purpose::Requests, 0);

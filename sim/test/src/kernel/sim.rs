@@ -123,7 +123,10 @@ impl<P: Process + Clone> Clone for Sim<P> {
 impl<P> Sim<P> {
     /// Returns a measure of the run's cost that is the same on every machine: the number of queued events.
     pub(crate) fn work(&self) -> u64 {
-        self.cluster.entries.iter().map(|entry| entry.host.scheduled_event_count).sum()
+        let events: u64 = self.cluster.entries.iter().map(|entry| entry.host.scheduled_event_count).sum();
+
+        // A loop of callbacks is expensive, although it queues no event.
+        events + self.engine.interrupted_outputs
     }
 
     /// Copies the run without its checks, and converts each process.

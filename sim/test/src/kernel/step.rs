@@ -8,7 +8,7 @@ use super::check::Violation;
 use super::cluster::{Cluster, ProcessEntry};
 use super::happening::Happening;
 use super::sim::Sim;
-use crate::base::{Index, hash_bytes, mix};
+use crate::base::{Index, hash_bytes, mix, panics};
 use crate::network::{Arrival, DatagramId, DropReason};
 use crate::process::engine::Output;
 use crate::process::queue::Due;
@@ -19,6 +19,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The maximum number of ticks that a process may request at one instant.
 const REPEATED_TICKS_MAX: u32 = 10_000;
+
+/// The maximum number of outputs that are reported after a panic. A busy loop leaves too many to explain.
+const INTERRUPTED_OUTPUTS_MAX: usize = 200;
 
 impl<P: Process> Sim<P> {
     /// Processes the next queued event that is due at or before `until`. Returns false if there is none.
@@ -290,8 +293,22 @@ impl<P: Process> Sim<P> {
         let me = index;
         let now = *now;
         let seed = *seed;
+        engine.current = Some(index);
         let mut io = Io { me, now, host, engine, network, addresses, datagrams, changes, notes, seed };
-        Some(f(process, local, &mut io))
+        let result = f(process, local, &mut io);
+        engine.current = None;
+        Some(result)
+    }
+
+    /// Returns the process whose input a panic has interrupted, and reports its outputs up to the panic.
+    pub(crate) fn report_interrupted_input(&mut self) -> Option<Index> {
+        let node = self.engine.current.take()?;
+        self.engine.interrupted_outputs = self.engine.outputs.entries.len() as u64;
+        self.engine.outputs.entries.truncate(INTERRUPTED_OUTPUTS_MAX);
+
+        // The panic is the failure of this run, whatever a check makes of the state that it has left.
+        drop(panics::catch(|| self.report_outputs(node)));
+        Some(node)
     }
 
     pub(super) fn after_input(&mut self, index: Index) -> Result<(), Violation> {

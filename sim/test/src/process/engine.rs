@@ -40,6 +40,10 @@ pub(crate) struct Engine {
     /// check (CS6).
     pub(crate) found_nondeterminism: bool,
     pub(crate) filter: Option<Filter>,
+    /// The process that is handling an input. It remains set if that process panics.
+    pub(crate) current: Option<Index>,
+    /// The number of outputs of the input that a panic has interrupted.
+    pub(crate) interrupted_outputs: u64,
     /// Whether the node accepted the command of the current input.
     pub(crate) accepted: bool,
     /// The id of the request that the last command has started.
@@ -183,6 +187,8 @@ impl Engine {
             determinism_check_interval: 0,
             found_nondeterminism: false,
             filter: None,
+            current: None,
+            interrupted_outputs: 0,
             accepted: false,
             started_request: None,
             latest_requests: Vec::new(),

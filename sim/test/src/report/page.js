@@ -287,6 +287,14 @@ function tellCauses(parent) {
   }
 }
 
+function tellApps(parent) {
+  if (!run.apps.length) return;
+  const states = html(parent, "details");
+  html(states, "summary", "Application state at the failure");
+  const list = html(states, "ul");
+  for (const [name, state] of run.apps) html(html(list, "li"), "code", `${name}: ${state}`);
+}
+
 function tellVerdict() {
   part("title").textContent = run.title;
   if (run.again) {
@@ -305,6 +313,7 @@ function tellVerdict() {
   if (failed.promise) html(verdict, "p", `Guarantee: ${failed.promise}.`);
   tellMistakes(verdict, failed.at);
   tellCauses(verdict);
+  tellApps(verdict);
   part("fail").hidden = false;
   part("fail").onclick = toFailure;
 }

@@ -34,6 +34,8 @@ const OPINIONS_BYTES_MAX: usize = 2_000_000;
 const EVENTS_BYTES_MAX: usize = 1_000_000;
 const SIDES_BYTES_MAX: usize = 200_000;
 const CAUSES_BYTES_MAX: usize = 50_000;
+/// The maximum length of all application states together.
+const APPS_CHARS_MAX: usize = 50_000;
 /// The maximum number of faults on the page. The same limit applies to leases.
 const FAULTS_MAX: usize = 2_000;
 /// The maximum number of members that the heat map highlights with a taller row.
@@ -51,6 +53,8 @@ struct Data<'a> {
     violation: Option<ViolationData<'a>>,
     /// The events that led to the violation.
     causes: Vec<(u64, i64, String)>,
+    /// The name and the final state of each application.
+    apps: Vec<(&'a str, &'a str)>,
     /// The name of each member, or an empty string for a default name such as `n1`.
     names: Vec<&'a str>,
     /// The processes that reuse the id of an earlier process.
@@ -219,6 +223,7 @@ fn data<'a>(recording: &'a Recording, about: &'a About, concerned: &[Index], wro
         end,
         violation,
         causes: causes(recording, about),
+        apps: apps(about),
         names: names.collect(),
         twins: &recording.duplicates,
         concerned: concerned.iter().map(|index| index.0).collect(),
@@ -279,6 +284,13 @@ fn causes(recording: &Recording, about: &About) -> Vec<(u64, i64, String)> {
     };
     let lines = lines.into_iter().take_while(fits);
     lines.map(|line| (micros(line.at), member_or_all(line.node), line.text)).collect()
+}
+
+/// Returns the states of the applications. Each gets an equal share of the space.
+fn apps(about: &About) -> Vec<(&str, &str)> {
+    let chars_max = APPS_CHARS_MAX / about.apps.len().max(1);
+    let end = |state: &str| state.char_indices().nth(chars_max).map_or(state.len(), |(end, _)| end);
+    about.apps.iter().map(|(name, state)| (name.as_str(), &state[..end(state)])).collect()
 }
 
 fn member_or_all(node: Option<Index>) -> i64 {

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use bruit_core::app::{Backend, NodeSlot, Port, Random};
 use bruit_core::{Answer, Command, Event, NodeId, Notice, Rejected, Time};
 
+use super::busy_loops::Effects;
 use crate::process::engine::Output;
 use crate::process::{Io, NodeOutputs};
 
@@ -17,12 +18,15 @@ pub(super) struct SimBackend<'a> {
     pub(super) now: Time,
     /// The node's outputs that have not yet been delivered to the application.
     pub(super) outputs: &'a mut NodeOutputs,
+    pub(super) effects: &'a Effects,
 }
 
 impl SimBackend<'_> {
     pub(super) fn drive(&mut self, node: &mut NodeSlot, event: Event<'_>) {
         let node = node.as_mut().expect("the simulator never takes the node");
+        let queued = self.outputs.notices.len();
         self.io.drive_collecting(node, event, self.now, Some(self.outputs));
+        self.effects.add_notices(self.outputs.notices.len() - queued);
 
         // The application responds to its queries itself, as it does in production.
         self.io.engine.delivered_queries.clear();
@@ -34,8 +38,14 @@ impl Backend for SimBackend<'_> {
         if let Command::Register(request) | Command::RegisterWithin { request, .. } = &command {
             self.io.engine.outputs.record(|| Output::RegisterRequested(request.clone()));
         }
+        let is_broadcast = matches!(command, Command::Broadcast(_));
         self.drive(node, Event::Command(command));
-        self.outputs.answer.take().expect("every command has an immediate result")
+
+        let result = self.outputs.answer.take().expect("every command has an immediate result");
+        if is_broadcast && matches!(result, Err(Rejected::Busy { .. })) {
+            self.effects.add_back_pressure();
+        }
+        result
     }
 
     fn notices(&mut self) -> &mut VecDeque<Notice<'static>> {

@@ -1,15 +1,17 @@
 //! Records each application's final state in a failing run, and the KV changes that it ignored.
 
 use core::cell::RefCell;
+use core::fmt;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bruit_core::Time;
 
 use super::{App, Hosted};
-use crate::base::Index;
+use crate::base::{Index, panics};
 use crate::explain::{KeyChange, Keys};
 use crate::kernel::{Check, Cluster, Happening, Violation};
+use crate::process::Process;
 use crate::timeline::Line;
 
 /// The latest state of each application. Clones share the recording.
@@ -28,9 +30,14 @@ struct AppState {
 
 impl FinalStates {
     /// Returns the name and the application state of each process.
-    pub(super) fn apps(&self) -> Vec<(String, String)> {
-        let final_states = &self.0.borrow().1;
-        (0..).zip(final_states).map(|(node, state)| (Index(node).to_string(), state.app.clone())).collect()
+    pub(super) fn apps<P: Process + fmt::Debug>(&self, cluster: &Cluster<P>) -> Vec<(String, String)> {
+        let describe = |(node, state): (Index, &AppState)| {
+            // An application that holds the shared state changes without an input. After a panic, however, its
+            // `Debug` may panic too.
+            let current = cluster.process(node).and_then(|app| panics::catch(|| format!("{app:?}")).ok());
+            (node.to_string(), current.unwrap_or_else(|| state.app.clone()))
+        };
+        cluster.indices().zip(&self.0.borrow().1).map(describe).collect()
     }
 
     /// Returns a line for each application that reacted to a KV key but ignored its later change. This

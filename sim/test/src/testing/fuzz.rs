@@ -140,6 +140,10 @@ impl<A: App> Target<Hosted<A>> for FuzzedTest<'_, A> {
         sim
     }
 
+    fn has_workload(&self) -> bool {
+        self.test.has_workload()
+    }
+
     fn is_fuzzed(&self) -> bool {
         true
     }

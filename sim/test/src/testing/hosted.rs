@@ -3,24 +3,18 @@
 use core::any::type_name;
 use core::fmt;
 use core::ops::Deref;
-use core::time::Duration;
 use std::sync::Arc;
 
 use bruit_core::app::{App, AppState, Context, NodeSlot};
 use bruit_core::{Event, Node, Notice, Phase, Time};
 
 use super::backend::SimBackend;
+use super::busy_loops::{Effects, Reactions, Wakes};
 use crate::base::{Index, Purpose, Random};
 use crate::faults::app::FILLER_TOPIC;
 use crate::faults::fuzzed::Scripts;
 use crate::kernel::Cluster;
 use crate::process::{Input, Io, NodeOutputs, Process};
-
-/// The maximum number of wake-ups within [`WAKE_WINDOW`].
-const WAKES_MAX: u32 = 10_000;
-const WAKE_WINDOW: Duration = Duration::from_millis(1);
-/// Part of the panic message for an application that exceeds [`WAKES_MAX`].
-pub(super) const BUSY_LOOP_MESSAGE: &str = "keeps requesting an immediate wake-up";
 
 /// The function that simulates a client request.
 pub(super) type Workload<A> = Arc<dyn Fn(&mut A, &mut Context<'_>) + Send + Sync>;
@@ -31,9 +25,7 @@ pub struct Hosted<A> {
     node: NodeSlot,
     outputs: NodeOutputs,
     state: AppState,
-    /// The start of the current `WAKE_WINDOW`, and the number of wake-ups since then. They are used to detect
-    /// a busy loop.
-    wake_count: (Time, u32),
+    wakes: Wakes,
     workload: Option<Workload<A>>,
     scripts: Arc<Scripts>,
 }
@@ -46,7 +38,7 @@ impl<A> Hosted<A> {
             node: Some(Box::new(node)),
             outputs: NodeOutputs::default(),
             state: AppState::default(),
-            wake_count: (Time::ZERO, 0),
+            wakes: Wakes::NONE,
             workload: None,
             scripts: Arc::default(),
         }
@@ -63,7 +55,9 @@ impl<A> Hosted<A> {
     }
 
     fn drive(&mut self, event: Event<'_>, now: Time, io: &mut Io<'_>) {
-        SimBackend { io: io.reborrow(), now, outputs: &mut self.outputs }.drive(&mut self.node, event);
+        let effects = &Effects::default();
+        SimBackend { io: io.reborrow(), now, outputs: &mut self.outputs, effects }
+            .drive(&mut self.node, event);
     }
 }
 
@@ -86,32 +80,26 @@ impl<A: App> Hosted<A> {
     fn call(&mut self, now: Time, io: &mut Io<'_>, f: impl FnOnce(&mut A, &mut Context<'_>)) {
         let Self { app, node, outputs, state, .. } = self;
         let index = io.me();
-        let mut backend = SimBackend { io: io.reborrow(), now, outputs };
+        let effects = &Effects::default();
+        effects.add_notices(outputs.notices.len());
+
+        let mut backend = SimBackend { io: io.reborrow(), now, outputs, effects };
         let mut cx = Context::new(node, &mut backend, index, now, state);
         f(app, &mut cx);
+
+        let mut reactions = Reactions::new(effects);
         while let Some(notice) = cx.next_notice() {
-            if !matches!(&notice, Notice::Delivered { topic, .. } if topic == FILLER_TOPIC) {
-                cx.deliver(notice, app);
-            }
+            reactions.watch(type_name::<A>(), notice, |notice| {
+                if !matches!(&notice, Notice::Delivered { topic, .. } if topic == FILLER_TOPIC) {
+                    cx.deliver(notice, app);
+                }
+            });
         }
 
         let has_left = matches!(cx.node().phase(), Phase::Idle | Phase::Left | Phase::Ended);
         if has_left && io.host.shutdown.is_some() && !io.is_writing() {
             io.exit();
         }
-    }
-
-    /// Panics if the application wakes so often that simulated time barely advances.
-    fn count_wake(&mut self, now: Time) {
-        if now.since(self.wake_count.0) >= WAKE_WINDOW {
-            self.wake_count = (now, 0);
-        }
-        self.wake_count.1 += 1;
-        assert!(
-            self.wake_count.1 <= WAKES_MAX,
-            "{} {BUSY_LOOP_MESSAGE}: {WAKES_MAX} times in {WAKE_WINDOW:?} (`Context::wake_in`)",
-            type_name::<A>()
-        );
     }
 
     fn tick(&mut self, now: Time, io: &mut Io<'_>) {
@@ -121,7 +109,7 @@ impl<A: App> Hosted<A> {
         }
 
         self.state.wake = None;
-        self.count_wake(now);
+        self.wakes.count(now, type_name::<A>());
         self.call(now, io, A::wake);
     }
 }

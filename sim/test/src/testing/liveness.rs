@@ -8,15 +8,19 @@ use std::rc::Rc;
 use bruit_core::Time;
 
 use super::hints;
-use super::options::Options;
+use super::options::{Liveness, Options};
 use super::properties::Condition;
 use crate::base::{FLAG_PERIODS, Index};
+use crate::faults::app::FIRST_LATE_REQUEST;
 use crate::kernel::{Check, Cluster, Happening, Sim, Violation};
 use crate::network::{Loss, Partition};
 use crate::process::Process;
 
 /// How long a liveness property must stay true.
 pub(super) const HOLD_TIME: Duration = Duration::from_secs(2);
+
+/// The time between two requests to a member, while a count waits for them.
+const REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A property that has become false this often flaps. A single relapse may be the last effect of a fault.
 const FLAPPING_RELAPSES: u32 = 2;
@@ -63,13 +67,27 @@ impl DamagedLinks {
 /// for that, so the limit starts when such a member is shown again.
 struct Deadline<'a> {
     within: Duration,
-    healed_at: Time,
+    /// What has started the time limit, for a message.
+    event: &'static str,
+    event_at: Time,
     starts_at: Time,
     starts_at_latest: Time,
     damaged: &'a DamagedLinks,
 }
 
-impl Deadline<'_> {
+impl<'a> Deadline<'a> {
+    fn new<P: Process>(
+        event: &'static str,
+        within: Duration,
+        damaged: &'a DamagedLinks,
+        cluster: &Cluster<P>,
+    ) -> Self {
+        let now = cluster.now();
+        let flag_time = cluster.config().map(|config| config.membership.probe_interval * FLAG_PERIODS);
+        let starts_at_latest = now + flag_time.unwrap_or_default();
+        Self { within, event, event_at: now, starts_at: now, starts_at_latest, damaged }
+    }
+
     fn end(&self) -> Time {
         self.starts_at + self.within
     }
@@ -81,14 +99,12 @@ impl Deadline<'_> {
     }
 
     fn describe(&self) -> String {
+        let Self { event, starts_at, .. } = self;
         let within = crate::base::span::print(self.within);
-        if self.starts_at == self.healed_at {
-            format!("{within} after all faults healed")
+        if *starts_at == self.event_at {
+            format!("{within} after {event}")
         } else {
-            format!(
-                "{within} after all faults healed and a hidden member was due to be shown, at {}",
-                self.starts_at
-            )
+            format!("{within} after {event} and a hidden member was due to be shown, at {starts_at}")
         }
     }
 }
@@ -118,37 +134,72 @@ fn first_false<'a, P>(
     None
 }
 
-/// Runs until all liveness properties have been true for [`HOLD_TIME`] without an interruption.
+/// Runs until the liveness properties of a test are true, or their deadline has passed.
 pub(super) fn await_properties<P: Process>(
     sim: &mut Sim<P>,
     options: &Options<P>,
     damaged: &DamagedLinks,
+    has_workload: bool,
 ) -> Result<(), Violation> {
-    let mut properties: Vec<Property<P>> = Vec::new();
-    for (name, new) in &options.finally {
+    // A count may need requests. Those could repair the damage that `finally` looks for, so they come second.
+    let mut unaided = Vec::new();
+    let mut counts = Vec::new();
+    for (name, kind, new) in &options.finally {
+        let properties = if has_workload && *kind == Liveness::Progress { &mut counts } else { &mut unaided };
         properties.push(Property { name, holds: new(sim.cluster()), was_true: false, relapses: 0 });
     }
 
-    let healed_at = sim.now();
-    let flag_time = sim.cluster().config().map(|config| config.membership.probe_interval * FLAG_PERIODS);
-    let starts_at_latest = healed_at + flag_time.unwrap_or_default();
-    let mut deadline =
-        Deadline { within: options.within, healed_at, starts_at: healed_at, starts_at_latest, damaged };
+    let mut deadline = Deadline::new("all faults healed", options.within, damaged, sim.cluster());
+    await_all(sim, &mut unaided, &mut deadline)?;
+    if counts.is_empty() {
+        return Ok(());
+    }
 
+    let event = "the requests resumed in the healed cluster";
+    let mut deadline = Deadline::new(event, options.within, damaged, sim.cluster());
+    send_requests(sim, &mut counts, &mut deadline)?;
+    await_all(sim, &mut counts, &mut deadline)
+}
+
+/// Sends requests to all members, until the counts have increased or the deadline has passed.
+fn send_requests<P: Process>(
+    sim: &mut Sim<P>,
+    counts: &mut [Property<P>],
+    deadline: &mut Deadline<'_>,
+) -> Result<(), Violation> {
+    let mut numbers = FIRST_LATE_REQUEST..;
+    while sim.now() < deadline.end() && first_false(counts, sim.cluster()).is_some() {
+        let running: Vec<Index> = sim.cluster().running().collect();
+        for (node, number) in running.into_iter().zip(&mut numbers) {
+            sim.request(node, number)?;
+        }
+
+        sim.run_for(REQUEST_INTERVAL.min(deadline.end().since(sim.now())))?;
+        deadline.postpone_while_hidden(sim.cluster());
+    }
+    Ok(())
+}
+
+/// Runs until all properties have been true for [`HOLD_TIME`] without an interruption.
+fn await_all<P: Process>(
+    sim: &mut Sim<P>,
+    properties: &mut [Property<P>],
+    deadline: &mut Deadline<'_>,
+) -> Result<(), Violation> {
     loop {
         let are_true = sim.run_until(deadline.end().since(sim.now()), |cluster| {
             deadline.postpone_while_hidden(cluster);
-            first_false(&mut properties, cluster).is_none()
+            first_false(properties, cluster).is_none()
         })?;
-        if are_true.is_some() && hold(sim, &mut properties)? {
+        if are_true.is_some() && hold(sim, properties)? {
             return Ok(());
         }
 
         deadline.postpone_while_hidden(sim.cluster());
         if sim.now() >= deadline.end()
-            && let Some((property, message)) = first_false(&mut properties, sim.cluster())
+            && let Some((property, message)) = first_false(properties, sim.cluster())
         {
-            return Err(violation(property, &message, &deadline, sim.cluster()));
+            return Err(violation(property, &message, deadline, sim.cluster()));
         }
     }
 }

@@ -16,6 +16,13 @@ type NewCheck<P> = Arc<dyn Fn(&Healing) -> Box<dyn Check<Cluster<P>>> + Send + S
 /// Creates a liveness condition, given the state of the cluster when all faults heal.
 type NewCondition<P> = Arc<dyn Fn(&Cluster<P>) -> Condition<P> + Send + Sync>;
 
+/// The kind of a liveness property.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Liveness {
+    Finally,
+    Progress,
+}
+
 /// Returns a property's name with the lifetime that a violation needs. Each distinct name is leaked once.
 pub(crate) fn intern(name: &str) -> &'static str {
     static NAMES: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
@@ -34,15 +41,16 @@ pub(crate) struct Options<P> {
     pub(crate) is_aged: bool,
     /// Whether some runs keep an initial member down.
     pub(crate) loses_member: bool,
+    pub(crate) has_aimed_runs: bool,
     /// The time before the first fault. If `None`, it is derived from the configuration of the nodes.
     pub(crate) warm_up: Option<Duration>,
     pub(crate) within: Duration,
     /// The real time for shrinking. If `None`, the limit is an amount of simulated work.
     pub(crate) shrink_limit: Option<Duration>,
-    /// The real time after which no further seed starts.
+    /// The real time after which no further run starts.
     pub(crate) budget: Duration,
     pub(super) checks: Vec<NewCheck<P>>,
-    pub(super) finally: Vec<(&'static str, NewCondition<P>)>,
+    pub(super) finally: Vec<(&'static str, Liveness, NewCondition<P>)>,
 }
 
 impl<P> Clone for Options<P> {
@@ -66,6 +74,7 @@ impl<P: Process + 'static> Options<P> {
             faults,
             is_aged: false,
             loses_member: false,
+            has_aimed_runs: true,
             warm_up,
             within: Duration::from_secs(60),
             shrink_limit: None,
@@ -125,7 +134,7 @@ impl<P: Process + 'static> Options<P> {
     }
 
     pub(crate) fn add_finally(&mut self, name: &'static str, holds: Condition<P>) {
-        self.finally.push((name, Arc::new(move |_| Arc::clone(&holds))));
+        self.finally.push((name, Liveness::Finally, Arc::new(move |_| Arc::clone(&holds))));
     }
 
     pub(crate) fn add_progress(
@@ -139,6 +148,6 @@ impl<P: Process + 'static> Options<P> {
             let count = Arc::clone(&count);
             Arc::new(move |cluster| without_message(count(cluster) > before))
         };
-        self.finally.push((name, Arc::new(new)));
+        self.finally.push((name, Liveness::Progress, Arc::new(new)));
     }
 }

@@ -12,6 +12,7 @@ use bruit_core::requests::RequestFailure;
 use bruit_core::shards::ShardChange;
 use bruit_core::{Notice, Time};
 
+use super::aimed::Unaimed;
 use crate::base::Index;
 use crate::faults::{Plan, lost_member};
 use crate::kernel::{Check, Cluster, Happening, Violation};
@@ -21,7 +22,7 @@ use crate::process::Process;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Situation {
-    /// A process has crashed or exited.
+    /// A process has crashed or exited, and has restarted.
     Restart,
     /// A process was paused.
     Pause,
@@ -83,6 +84,9 @@ impl Feature {
 #[non_exhaustive]
 pub struct Summary {
     runs: u64,
+    aimed_runs: u64,
+    /// The most specific reason for which a seed has had no aimed runs.
+    unaimed: Option<Unaimed>,
     situations: BTreeMap<Situation, u64>,
     features: BTreeSet<Feature>,
     warnings: BTreeSet<String>,
@@ -95,7 +99,13 @@ impl Summary {
         self.runs
     }
 
-    /// Returns the number of runs in which the situation has occurred. Moves count only after the first fault.
+    /// Returns the number of aimed runs, which the test has added to its seeds.
+    #[must_use]
+    pub const fn aimed_runs(&self) -> u64 {
+        self.aimed_runs
+    }
+
+    /// Returns the number of seeds in which the situation has occurred. Moves count only after the first fault.
     #[must_use]
     pub fn runs_with(&self, situation: Situation) -> u64 {
         self.situations.get(&situation).copied().unwrap_or(0)
@@ -117,6 +127,14 @@ impl Summary {
 
     pub(super) fn add_warning(&mut self, text: String) {
         self.warnings.insert(text);
+    }
+
+    pub(super) const fn add_aimed_run(&mut self) {
+        self.aimed_runs += 1;
+    }
+
+    pub(super) fn add_unaimed(&mut self, reason: Unaimed) {
+        self.unaimed = self.unaimed.max(Some(reason));
     }
 
     pub(super) fn add(&mut self, run: &Situations) {
@@ -152,6 +170,10 @@ impl fmt::Display for Summary {
                 .collect();
             write!(f, "\n  {}", counts.join(", "))?;
         }
+        match self.unaimed {
+            Some(reason) if self.aimed_runs == 0 => write!(f, "\n  no aimed runs: {reason}")?,
+            _ => write!(f, "\n  passed aimed runs: {}", self.aimed_runs)?,
+        }
         if !has_lost_member {
             write!(f, "\n  no member stayed away; `lose_a_member` tests the failover")?;
         }
@@ -177,6 +199,8 @@ struct Recording {
     /// The distinct holders of each resource since the first fault, with the current one last.
     holders: BTreeMap<Resource, Vec<Index>>,
     last_lock_holder: Option<Index>,
+    /// Whether a member has stopped permanently. That is a fault, but no restart.
+    has_departure: bool,
     warnings: BTreeSet<String>,
 }
 
@@ -196,9 +220,14 @@ impl Situations {
 
 impl<P: Process> Check<Cluster<P>> for Situations {
     #[expect(clippy::wildcard_enum_match_arm, reason = "few events are situations")]
-    fn observe(&mut self, happening: &Happening<'_>, _: &Cluster<P>) -> Result<(), Violation> {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
         let mut run = self.0.borrow_mut();
         match *happening {
+            Happening::Crashed { node } | Happening::Signalled { node }
+                if cluster.departed.contains(&node) =>
+            {
+                run.has_departure = true;
+            }
             Happening::Crashed { .. } | Happening::Signalled { .. } => run.add(Situation::Restart),
             Happening::Paused { .. } => run.add(Situation::Pause),
             Happening::CutMade { .. } => run.add(Situation::Partition),
@@ -271,7 +300,7 @@ impl Recording {
 
         // Shards also move while a cluster forms, which tests little.
         let holders = self.holders.entry(resource).or_default();
-        if self.situations.is_empty() {
+        if self.situations.is_empty() && !self.has_departure {
             holders.clear();
         }
 
