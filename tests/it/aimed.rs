@@ -49,7 +49,10 @@ fn the_default_seeds_find_each_bug_and_pass_its_correction() {
 fn nine_of_ten_ranges_of_seeds_find_each_bug() {
     let finds = BUGS.map(|(name, search)| {
         // To save time, this tries only the seeds that have aimed runs, and stops at the first failure.
-        let fails = |seed: u64| search(Version::Buggy, seed..seed + 1).is_err();
+        let fails = |seed: u64| {
+            search(Version::Buggy, seed..seed + 1).is_err()
+                && search(Version::Correct, seed..seed + 1).is_ok()
+        };
         let is_found = |range: &u64| (range * 100..range * 100 + 100).step_by(4).any(fails);
         (name, (0..10).filter(is_found).count())
     });

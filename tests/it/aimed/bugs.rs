@@ -2,7 +2,7 @@
 
 use core::future::pending;
 use core::net::SocketAddr;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bruit_core::Notice;
@@ -310,20 +310,20 @@ pub(super) fn slow_read(version: Version) -> Test<Cache> {
 }
 
 /// The money that has left one account of each member, and has not reached the other.
-type InTransit = Fake<[u64; 5]>;
+type InTransit = Fake<BTreeMap<usize, u64>>;
 
 /// Transfers money three times. Only the correct version completes a transfer after a restart.
 async fn transfer(version: Version, host: Host, in_transit: InTransit) {
     let member = host.index().get();
     if version == Version::Correct {
-        in_transit.get()[member] = 0;
+        in_transit.get().remove(&member);
     }
 
     for _ in 0..3 {
         sleep(millis(2_000 + host.random() % 4_000)).await;
-        in_transit.get()[member] += 1;
+        *in_transit.get().entry(member).or_default() += 1;
         sleep(millis(1)).await;
-        in_transit.get()[member] -= 1;
+        *in_transit.get().entry(member).or_default() -= 1;
     }
     pending().await
 }
@@ -331,5 +331,5 @@ async fn transfer(version: Version, host: Host, in_transit: InTransit) {
 pub(super) fn interrupted_transfer(version: Version) -> bruit_sim::tokio::Test<InTransit> {
     bruit_sim::tokio::check(Fake::default, move |host, in_transit| transfer(version, host, in_transit))
         .warm_up(secs(1))
-        .finally("no money is missing", |run| *run.state().get() == [0; 5])
+        .finally("no money is missing", |run| run.state().get().values().all(|amount| *amount == 0))
 }

@@ -68,6 +68,7 @@ fn a_step_must_follow_the_spawn_of_its_process() {
 
     assert_eq!(validate(spawn, "1s", crash), Ok(()));
     assert_eq!(validate(crash, "0s", spawn), Ok(()));
+    assert_eq!(validate("op = 'spawn', count = 2, through = 'n4'", "1s", crash), Ok(()));
     for refused in [validate(crash, "1s", spawn), validate(spawn, "0s", crash)] {
         assert!(refused.is_err_and(|error| error.contains("(crash): names n4 before it starts")));
     }

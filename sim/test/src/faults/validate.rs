@@ -91,7 +91,9 @@ impl Schedule<'_> {
         self.validate_each(|act| {
             number += 1;
             for (at, op) in first_applications(act) {
-                if let Some(node) = first_unknown(&op.required_processes(), started_before(at, number)) {
+                // The processes of a `spawn` may form a cluster of their own, through the first of them.
+                let started = started_before(at, number) + u64::from(matches!(op, Op::Spawn { .. }));
+                if let Some(node) = first_unknown(&op.required_processes(), started) {
                     return Err(format!("names {node} before it starts; move this step after its `spawn`"));
                 }
             }
