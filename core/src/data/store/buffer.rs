@@ -13,10 +13,13 @@ use crate::base::time::Time;
 /// The memory that a segment takes in addition to its bytes.
 const OVERHEAD_BYTES: usize = 96;
 
+/// An encoded segment, and the time from which its TTLs count.
+type ReceivedSegment = (Box<[u8]>, Time);
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Buffer {
-    /// The segments by their epoch and their range of versions, each with the time from which its TTLs count.
-    segments: BTreeMap<(u64, u64, u64), (Box<[u8]>, Time)>,
+    /// The segments by their epoch and their range of versions.
+    segments: BTreeMap<(u64, u64, u64), ReceivedSegment>,
     bytes: usize,
 }
 

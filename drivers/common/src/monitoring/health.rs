@@ -387,7 +387,8 @@ pub fn long_wait(node: &Node, now: Time) -> Option<String> {
     let voter = wait.voter.map_or_else(|| "another voter".to_owned(), |id| node_label(node, id));
 
     // Restarts make the voters forget the longer lease, which is safe only if it has granted no lock.
-    let remedy = if node.election().has_seen_longer_lease_used() {
+    let is_used = node.election().has_seen_longer_lease_used();
+    let remedy = if is_used {
         "A voter has led under it, so only waiting is safe"
     } else {
         "Only waiting is safe, unless no majority of any roster has ever run with it; for that case, see \
@@ -399,6 +400,10 @@ pub fn long_wait(node: &Node, now: Time) -> Option<String> {
             "long wait: {voter} abstains for another {time}, because it has voted under a lease of {}, whose locks may \
              still be held; only waiting is safe, so stop no other voter meanwhile",
             span(former)
+        ),
+        (WaitReason::Abstention, None) if is_used => format!(
+            "long wait: this voter abstains for another {time}, because a voter has led under the longer lease of \
+             {voter}; to shorten that lease, see docs/operations.md#reduce-the-lease-duration"
         ),
         (WaitReason::Abstention, None) => format!(
             "long wait: this voter abstains for another {time}, because {voter} has a longer lease; if that is a \
