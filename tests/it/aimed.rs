@@ -109,9 +109,9 @@ fn one_seed<A: App>(new: fn() -> A) -> Test<A> {
 
 #[test]
 fn an_aimed_run_keeps_the_warm_up_the_kinds_of_fault_and_the_deadline() {
-    let is_forbidden = |event: &Happening<'_>, now| match event {
-        Happening::Paused { .. } => now < Time::from_secs(8),
-        other => matches!(other, Happening::Crashed { .. } | Happening::CutMade { .. }),
+    let is_forbidden = |event: &Happening<'_>, now| {
+        let is_early = matches!(event, Happening::Paused { .. }) && now < Time::from_secs(8);
+        is_early || matches!(event, Happening::Crashed { .. } | Happening::CutMade { .. })
     };
 
     // Every seed has at least 15 s of faults, so a property may take that long.

@@ -138,7 +138,8 @@ fn write_key(cx: &mut Context<'_>) {
 #[test]
 #[ignore = "long"]
 fn a_loop_of_notices_fails_with_the_repeated_notice() {
-    let loops: [(&str, fn() -> Echo); 3] = [
+    type NewEcho = fn() -> Echo;
+    let loops: [(&str, NewEcho); 3] = [
         ("KvChanged", || Echo(|notice, cx| _ = matches!(notice, Notice::KvChanged).then(|| write_key(cx)))),
         ("StoreChanged", || {
             Echo(|notice, cx| {
