@@ -55,8 +55,8 @@ pub trait App: fmt::Debug + 'static {
 
     /// Called for each notice from the node, such as a delivered message or a membership change.
     ///
-    /// This member's own writes and broadcasts cause notices too. An application that answers each of them with
-    /// another write or broadcast never returns to its event loop.
+    /// This member's own writes and broadcasts cause notices too. An application that answers each of them
+    /// with another write or broadcast never returns to its event loop.
     fn notice(&mut self, notice: Notice<'_>, cx: &mut Context<'_>) {
         let _ = (notice, cx);
     }

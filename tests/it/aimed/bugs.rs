@@ -270,7 +270,8 @@ pub(super) fn check_then_act(version: Version) -> Test<Reporter> {
 /// The port on which the database's replies arrive.
 const DATABASE: Port = Port(2);
 
-/// Caches a value of a slow database. Only the correct version drops a reply that an invalidation has overtaken.
+/// Caches a value of a slow database. Only the correct version drops a reply that an invalidation has
+/// overtaken.
 #[derive(Debug)]
 pub(super) struct Cache {
     version: Version,

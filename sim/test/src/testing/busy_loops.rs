@@ -11,12 +11,13 @@ use bruit_core::{Notice, Time};
 const WAKES_MAX: u32 = 10_000;
 const WAKE_WINDOW: Duration = Duration::from_millis(1);
 
-/// The maximum number of notices that follow from an application's reactions to its own reactions, after one input.
-/// An input and the reactions to its notices may cause any number, because they cannot repeat.
+/// The maximum number of notices that follow from an application's reactions to its own reactions, after one
+/// input. An input and the reactions to its notices may cause any number, because they cannot repeat.
 const FEEDBACK_MAX: usize = 20_000;
 
-/// A loop of broadcasts fills the node's queue before it reaches [`FEEDBACK_MAX`], and resumes whenever there is
-/// room. A broadcast that is rejected as busy after this many rounds of reactions therefore counts as a loop.
+/// A loop of broadcasts fills the node's queue before it reaches [`FEEDBACK_MAX`], and resumes whenever there
+/// is room. A broadcast that is rejected as busy after this many rounds of reactions therefore counts as a
+/// loop.
 const FLOOD_ROUNDS: u32 = 6;
 
 const WAKE_LOOP: &str = "keeps requesting an immediate wake-up";

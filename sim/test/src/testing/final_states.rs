@@ -32,8 +32,8 @@ impl FinalStates {
     /// Returns the name and the application state of each process.
     pub(super) fn apps<P: Process + fmt::Debug>(&self, cluster: &Cluster<P>) -> Vec<(String, String)> {
         let describe = |(node, state): (Index, &AppState)| {
-            // An application that holds the shared state changes without an input. After a panic, however, its
-            // `Debug` may panic too.
+            // An application that holds the shared state changes without an input. After a panic, however,
+            // its `Debug` may panic too.
             let current = cluster.process(node).and_then(|app| panics::catch(|| format!("{app:?}")).ok());
             (node.to_string(), current.unwrap_or_else(|| state.app.clone()))
         };

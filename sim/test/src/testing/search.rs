@@ -34,8 +34,8 @@ struct Seeds {
 }
 
 impl<P: Process + fmt::Debug + 'static> Runner<'_, P> {
-    /// Returns the failure of the lowest seed. An aimed run counts only if no seed fails by itself, so the aimed
-    /// runs never change how a test fails that would fail without them.
+    /// Returns the failure of the lowest seed. An aimed run counts only if no seed fails by itself, so the
+    /// aimed runs never change how a test fails that would fail without them.
     pub(super) fn first_failure(&self, seeds: Range<u64>, progress: &Progress) -> Option<Found> {
         let Range { start, end } = seeds;
         let seeds = Seeds { first: start, next: start.into(), end: end.into(), aimed_end: end.into() };

@@ -105,7 +105,8 @@ impl Summary {
         self.aimed_runs
     }
 
-    /// Returns the number of seeds in which the situation has occurred. Moves count only after the first fault.
+    /// Returns the number of seeds in which the situation has occurred. Moves count only after the first
+    /// fault.
     #[must_use]
     pub fn runs_with(&self, situation: Situation) -> u64 {
         self.situations.get(&situation).copied().unwrap_or(0)

@@ -20,8 +20,9 @@ impl Op {
         subjects
     }
 
-    /// Returns the [subjects](Self::subjects) that must have started when the operation is applied. The others
-    /// appear only in rules of the network, in settings and in expectations, which wait for their process.
+    /// Returns the [subjects](Self::subjects) that must have started when the operation is applied. The
+    /// others appear only in rules of the network, in settings and in expectations, which wait for their
+    /// process.
     #[expect(clippy::wildcard_enum_match_arm, reason = "most operations act on their process")]
     pub(crate) fn required_processes(&self) -> Vec<Index> {
         match self {
