@@ -18,7 +18,7 @@ const FIRST_PORT: u16 = 7_000;
 const SOCKET_DATAGRAMS: f64 = 256.0;
 
 /// What a load must handle.
-#[expect(variant_size_differences, reason = "nearly every output is a notice")]
+#[expect(clippy::large_enum_variant, reason = "nearly every output is a notice")]
 pub(crate) enum Output {
     /// The time of a [submission](Cluster::schedule_submission) has come.
     Submission,

@@ -155,10 +155,15 @@ fn joiner_on_minority_side_has_no_quorum() -> Checked {
         lan.sim.spawn_many(1)?;
         lan.sim.partition(&Partition::Split { groups: vec![vec![Index(0), Index(1), Index(5)]] })?;
 
+        // The joiner may be Up until the existing members have detected the partition, and that news has reached it.
+        let mut up_until = lan.sim.now();
         for _ in 0..300 {
             lan.sim.run_for(millis(100))?;
-            // The joiner may be Up while the existing members have not detected the partition yet.
-            let may_be_up = lan.quorum_state(0) == Up || lan.quorum_state(1) == Up;
+            if lan.quorum_state(0) == Up || lan.quorum_state(1) == Up {
+                up_until = lan.sim.now() + secs(2);
+            }
+
+            let may_be_up = lan.sim.now() <= up_until;
             assert!(may_be_up || lan.quorum_state(5) != Up, "{}", lan.node(5).quorum().reason());
         }
     }
