@@ -12,8 +12,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CK5"],
         patches: &[(
             "core/src/node/subsystems/readiness.rs",
-            "keys if keys.is_complete() ||",
-            "_ if true ||",
+            "Readiness::LacksKeys",
+            "Readiness::Ready",
         )],
         by: By::StoreSweep,
     },
@@ -103,8 +103,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CK10"],
         patches: &[(
             "core/src/data/store/hand_over.rs",
-            "(*owner == self.me || is_relied_on) &&",
-            "false && is_relied_on &&",
+            "(*owner == self.me || is_relied_on)",
+            "false && is_relied_on",
         )],
         by: By::SmallSweep,
     },

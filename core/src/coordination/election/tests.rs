@@ -17,7 +17,7 @@ use super::Leadership;
 use super::acceptor::Owner;
 use super::proposer::Stage;
 use crate::api::action::Notice;
-use crate::api::command::Command;
+use crate::api::command::{Command, Write};
 use crate::api::config::{Config, ElectionMode};
 use crate::api::error::Rejected;
 use crate::api::event::Event;
@@ -109,7 +109,7 @@ fn bully_cluster_with_unsynced_candidate() -> (Lan, u64) {
     let mut lan = bully_cluster(3);
     lan.run(5_000);
     let (leader, _) = lan.leader();
-    lan.command(leader, Command::Kv([crate::Write::put("limit", "chosen")].into()));
+    lan.command(leader, Command::Kv([Write::put("limit", "chosen")].into()));
     lan.run(3_000);
 
     lan.dropped_kinds.push(Kind::Publish);

@@ -12,7 +12,6 @@ use bruit_core::requests::RequestFailure;
 use bruit_core::shards::ShardChange;
 use bruit_core::{Notice, Time};
 
-use super::aimed::Unaimed;
 use crate::base::Index;
 use crate::faults::{Plan, lost_member};
 use crate::kernel::{Check, Cluster, Happening, Violation};
@@ -76,6 +75,30 @@ impl Feature {
             Self::Requests => ("requests", &[(FailedRequest, "a failed request")]),
             Self::Registers => ("registers", &[(FailedRegisterRequest, "a failed register request")]),
         }
+    }
+}
+
+/// Why a seed has no aimed runs, from the least specific reason to the most specific one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Unaimed {
+    OtherSeed,
+    Budget,
+    NoSteps,
+    NoOutages,
+    Aged,
+    TurnedOff,
+}
+
+impl fmt::Display for Unaimed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::OtherSeed => "only every fourth seed has them",
+            Self::Budget => "the budget has left no time for them",
+            Self::NoSteps => "no step was visible in the state's `Debug` text; mark the steps with notes",
+            Self::NoOutages => "the test has no workload, crashes, pauses or isolation",
+            Self::Aged => "an `aged` test has none",
+            Self::TurnedOff => "they are turned off",
+        })
     }
 }
 
