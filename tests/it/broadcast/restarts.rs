@@ -150,12 +150,10 @@ fn fast_rolling_restart_reports_no_earlier_message_as_lost() -> Checked {
             broadcast_from_all(&mut group)?;
         }
 
-        // The restarts take four seconds. Within about two, they would meet a known limit of the rule.
         for index in 0..9 {
             group.lan.sim.crash(Index(index))?;
             group.lan.sim.run_for(millis(50))?;
             group.lan.sim.restart(Index(index), Memory::Amnesia)?;
-            broadcast_from_all(&mut group)?;
             broadcast_from_all(&mut group)?;
         }
 
