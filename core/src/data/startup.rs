@@ -138,7 +138,7 @@ impl Startup {
         self.due
     }
 
-    /// Begins anew, at a start or when a lone member is given seeds, which may have keys that it lacks.
+    /// Resets the progress at a start, or when a lone member is given seeds, which may have keys that it lacks.
     pub(crate) fn restart(&mut self, now: Time) {
         let Self { is_declared_new, refusal, .. } = *self;
         *self = Self { stage: Stage::Seeking, is_declared_new, started_at: now, refusal, ..Self::default() };
