@@ -97,14 +97,20 @@ fn faulty_members_do_not_delay_healthy_members() -> Checked {
 
 /// Returns the share of 100 messages of 7 kB a second that the worst healthy member receives in time, in percent.
 /// The last quarter of the members takes 2 ms for each input, and cannot keep up.
-fn timely_percent_beside_slow_members(seed: u64, broadcast: BroadcastConfig) -> Result<usize, Violation> {
-    const MESSAGES: usize = 1_000;
+fn timely_percent_beside_slow_members(
+    seed: u64,
+    members: u32,
+    broadcast: BroadcastConfig,
+) -> Result<usize, Violation> {
+    // The backlog for slow members takes about ten seconds to reach its limits.
+    const MESSAGES: usize = 2_000;
+    let healthy = members - members / 4;
 
     let config = config_with(broadcast);
     let checks = Checks::new(&config, ROUND_TRIP, 0).only(&["CB1", "CB2", "CB3", "CB7"]);
-    let mut group = BroadcastCluster::with_checks(seed, 16, &config, checks)?;
+    let mut group = BroadcastCluster::with_checks(seed, members, &config, checks)?;
     group.lan.sim.set_network(NetworkConfig::uniform(Link::with_delay(Delay::Constant(millis(1) / 2))))?;
-    for slow in 12..16 {
+    for slow in healthy..members {
         group.lan.sim.set_event_cost(Index(slow), millis(2))?;
     }
 
@@ -128,7 +134,7 @@ fn timely_percent_beside_slow_members(seed: u64, broadcast: BroadcastConfig) -> 
         };
         sent.iter().filter(is_timely).count()
     };
-    Ok((1..12).map(timely).min().unwrap_or(0) * 100 / MESSAGES)
+    Ok((1..healthy).map(timely).min().unwrap_or(0) * 100 / MESSAGES)
 }
 
 // Rule C13.
@@ -137,9 +143,18 @@ fn timely_percent_beside_slow_members(seed: u64, broadcast: BroadcastConfig) -> 
 fn members_that_are_slow_to_process_do_not_delay_healthy_members() -> Checked {
     for broadcast in [BroadcastConfig::relay(), BroadcastConfig::bimodal()] {
         for seed in 1..=3 {
-            let percent = timely_percent_beside_slow_members(seed, broadcast.clone())?;
+            let percent = timely_percent_beside_slow_members(seed, 16, broadcast.clone())?;
             assert!(percent >= 90, "seed {seed}: {percent} % with {:?}", broadcast.first);
         }
     }
+    Ok(())
+}
+
+// Rule C13. At this size, almost every delegate forwards to a slow member.
+#[test]
+#[ignore = "deep"]
+fn slow_members_behind_every_delegate_do_not_throttle_the_origin() -> Checked {
+    let percent = timely_percent_beside_slow_members(1, 128, BroadcastConfig::relay())?;
+    assert!(percent >= 95, "{percent} %");
     Ok(())
 }

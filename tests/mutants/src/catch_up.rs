@@ -64,12 +64,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: By::Scenario("catch_up::failover_to_a_longer_route_loses_no_cached_message"),
     },
     Mutant {
-        name: "a-third-is-always-one-of-the-delegates",
+        name: "slow-members-look-like-a-full-local-link",
         checks: &["C13"],
         patches: &[(
             "core/src/data/broadcast/relay/task.rs",
-            "if is_prompt { self.members.max(self.parts) } else { self.parts }",
-            "if is_prompt { self.parts } else { self.parts.min(self.members.max(self.parts)) }",
+            "self.first_delay.is_some_and(|delay| delay <= PROMPT_DELAY)",
+            "self.first_delay.is_some_and(|delay| delay + PROMPT_DELAY < delay)",
         )],
         by: By::Scenario("catch_up::slow_members_do_not_delay_the_healthy_ones"),
     },

@@ -1,5 +1,6 @@
 //! Broadcast among a few nodes on a network without loss, and with single faults.
 
+mod delegates;
 mod evictions;
 mod floods;
 mod limits;

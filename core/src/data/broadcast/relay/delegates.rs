@@ -47,9 +47,10 @@ pub(super) fn delegate(ring: &Ring, part: &Part, id: Payload, bcx: &BroadcastCtx
     let random = (mixed ^ mixed >> 32).wrapping_mul(MULTIPLIER);
 
     let is_behind = |id| bcx.links.is_lagging(id, bcx.cx.now) || bcx.links.is_full(id);
-    let is_eligible = |id| bcx.peers.is_responsive(id) && !bcx.links.is_silent(id) && !is_behind(id);
-    let can_relay = |id| bcx.peers.has_data(id);
-    ring.delegate(part, random, can_relay, |id| is_eligible(id) && bcx.peers.intermediary_for(id).is_none())
+    let is_reachable = |id| {
+        bcx.peers.is_responsive(id) && !bcx.links.is_silent(id) && bcx.peers.intermediary_for(id).is_none()
+    };
+    ring.delegate(part, random, |id| bcx.peers.has_data(id), is_reachable, is_behind)
 }
 
 /// Registers a delegated part of a forward task under a unique random tag, and sends the message to its

@@ -242,13 +242,15 @@ impl Ring {
         all
     }
 
-    /// Chooses the delegate of a part: the first eligible member, starting at an index derived from `random`.
+    /// Chooses the delegate of a part: the first reachable member, starting at an index derived from `random`.
+    /// A member that is behind is chosen only if all reachable ones are.
     pub(in crate::data::broadcast) fn delegate(
         &self,
         part: &Part,
         random: u64,
         can_relay: impl Fn(NodeId) -> bool,
-        is_eligible: impl Fn(NodeId) -> bool,
+        is_reachable: impl Fn(NodeId) -> bool,
+        is_behind: impl Fn(NodeId) -> bool,
     ) -> NodeId {
         /// The number of members that are tried.
         const CANDIDATES_MAX: usize = 8;
@@ -261,7 +263,8 @@ impl Ring {
         }
 
         let capable = || (0..members.len()).map(candidate).filter(|id| can_relay(*id));
-        let eligible = capable().take(CANDIDATES_MAX).find(|id| is_eligible(*id));
+        let reachable = || capable().take(CANDIDATES_MAX).filter(|id| is_reachable(*id));
+        let eligible = reachable().find(|id| !is_behind(*id)).or_else(|| reachable().next());
         eligible.or_else(|| capable().next()).unwrap_or_else(|| candidate(0))
     }
 }
@@ -320,7 +323,7 @@ mod tests {
             prop_assert!(by_zone || split.len() <= parts + 3);
 
             for part in split {
-                let delegate = ring.delegate(part, u64::MAX / 3, |_| true, |_| false);
+                let delegate = ring.delegate(part, u64::MAX / 3, |_| true, |_| false, |_| false);
                 let index = ring.members.iter().find(|(_, id)| *id == delegate).expect("a member");
                 prop_assert!(part.arc.contains(index.0));
             }
@@ -354,7 +357,15 @@ mod tests {
     fn delegate_selection_skips_ineligible_members() {
         let ring = ring(1, 20);
         let part = ring.part(0, u64::MAX);
-        let chosen = ring.delegate(&part, 0, |_| true, |id| id == ring.members[3].1);
-        assert_eq!(chosen, ring.members[3].1);
+        let [first, second] = [3, 5].map(|index| ring.members[index].1);
+        let is_reachable = |id| id == first || id == second;
+
+        assert_eq!(ring.delegate(&part, 0, |_| true, is_reachable, |_| false), first);
+        assert_eq!(ring.delegate(&part, 0, |_| true, is_reachable, |id| id == first), second);
+        assert_eq!(
+            ring.delegate(&part, 0, |_| true, is_reachable, |_| true),
+            first,
+            "slow is better than silent"
+        );
     }
 }

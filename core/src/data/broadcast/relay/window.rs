@@ -20,7 +20,8 @@ const BACKLOG_MAX: Duration = Duration::from_millis(400);
 const MESSAGE_COST: usize = 256;
 /// How long a message is protected from cache eviction while a late member is missing it.
 pub(super) const LATE_GRACE: Duration = Duration::from_millis(250);
-/// How long a message is protected from cache eviction if the late member is still responsive.
+/// How long a message is protected from cache eviction if the late member is still responsive. It counts from
+/// the first transmission, so that the time to notice a slow member does not lower the rate of the others.
 pub(super) const LATE_GRACE_MAX: Duration = Duration::from_secs(2);
 
 /// The send window, which limits the bytes of local messages that are being relayed.
@@ -100,8 +101,8 @@ impl Window {
         (self.offset - offset > bytes).then_some(awaited.end)
     }
 
-    pub(in crate::data::broadcast) fn on_late(&mut self, offset: u64, now: Time) {
-        self.late.insert(offset, now..now + LATE_GRACE);
+    pub(in crate::data::broadcast) fn on_late(&mut self, offset: u64, sent_at: Time, now: Time) {
+        self.late.insert(offset, sent_at..now + LATE_GRACE);
     }
 
     /// Keeps a message cached for longer during a flood, for a slow member that is still responding. Returns
@@ -116,7 +117,7 @@ impl Window {
         }
 
         let Some(awaited) = self.late.get_mut(&offset) else { return false };
-        awaited.end = awaited.start + LATE_GRACE_MAX;
+        awaited.end = awaited.end.max(awaited.start + LATE_GRACE_MAX);
         now < awaited.end
     }
 
@@ -174,7 +175,7 @@ mod tests {
         let mut window = Window::default();
         let [oldest, latest] = [100, SIZE_INITIAL + 1].map(|len| {
             window.open(len);
-            window.on_late(window.offset(), Time::ZERO);
+            window.on_late(window.offset(), Time::ZERO, Time::ZERO);
             window.offset()
         });
         assert!(window.prolong(latest, Time::ZERO));
@@ -205,5 +206,19 @@ mod tests {
         assert!(window.has_room(1 << 20));
         window.open(1 << 20);
         assert!(!window.has_room(1));
+    }
+
+    // Rule C13.
+    #[test]
+    fn time_to_notice_a_slow_member_counts_towards_the_wait_for_it() {
+        let mut window = Window::default();
+        window.open(1_000);
+        let offset = window.offset();
+        window.open(SIZE_INITIAL);
+
+        let now = Time::from_secs(1);
+        window.on_late(offset, Time::ZERO, now);
+        assert!(window.prolong(offset, now));
+        assert_eq!(window.waits_until(0, now), Some(Time::ZERO + LATE_GRACE_MAX));
     }
 }
