@@ -135,7 +135,7 @@ fn a_sender_abandons_an_epoch_that_an_earlier_boot_used() -> Checked {
 #[test]
 #[ignore = "long"]
 fn fast_rolling_restart_reports_no_earlier_message_as_lost() -> Checked {
-    for seed in 340..344 {
+    for seed in 340..352 {
         let mut group = BroadcastCluster::of(seed, 9, BroadcastConfig::relay())?;
         let broadcast_from_all = |group: &mut BroadcastCluster| -> Checked {
             for index in 0..9 {

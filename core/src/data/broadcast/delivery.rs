@@ -263,7 +263,7 @@ impl Broadcast {
         }
 
         let (parts, bcx) = &mut self.parts(peers, cx);
-        parts.repair.on_peer_discovered(id, bcx);
+        parts.repair.request_history(id, bcx);
         if self.log.on_present(id, |epoch| peers.accepts_broadcasts_from(id, epoch)) {
             self.repair.include_origin(id, &self.log);
             let (parts, bcx) = &mut self.parts(peers, cx);

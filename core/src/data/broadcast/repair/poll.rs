@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::config::Order;
+use crate::api::config::{BroadcastConfig, Order};
 use crate::base::collections::collect_by_insertion;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -202,6 +202,14 @@ impl Patience {
             polls.count >= POLL_ATTEMPTS && now.since(polls.since) >= lost_after.max(PATIENCE_MIN) * factor
         })
     }
+}
+
+/// Whether the rate limit can delay a response until the [`Patience`] ends. At worst, the responder first
+/// sends its whole cache to all `others`, or to this node at the rate for one member.
+pub(super) fn may_wait_for_rate_limit(settings: &BroadcastConfig, others: usize) -> bool {
+    let rate = (u64::from(settings.rate_bytes_max) / others.max(1) as u64).min(settings.served_rate().into());
+    let bytes = rate.saturating_mul(settings.lost_after.max(PATIENCE_MIN).as_secs());
+    settings.rate_bytes_max < u32::MAX && bytes < settings.cache_bytes_max.into()
 }
 
 #[cfg(test)]

@@ -194,3 +194,46 @@ fn a_healed_member_waits_for_the_holders_of_an_old_message() {
     lan.run(20_000);
     assert_eq!(lan.delivered(3), ["payload"]);
 }
+
+/// Returns ordered members, of which members 2 and 3 cannot receive the long message that the others offer.
+fn blocked_by_a_small_mtu(rate_bytes_max: u32) -> Lan {
+    let lost_after = Duration::from_millis(LOST_AFTER_MILLIS);
+    let mut lan = lan(
+        4,
+        BroadcastConfig { lost_after, rate_bytes_max, order: Order::Origin, ..BroadcastConfig::relay() },
+    );
+    lan.small_mtu.extend([2, 3]);
+    lan.send_text(1, &"x".repeat(40_900));
+    lan.run(1_000);
+    lan.send_text(1, "later");
+    lan
+}
+
+// Rule C1.
+#[test]
+#[ignore = "long"]
+fn only_a_low_rate_limit_prolongs_the_wait_for_an_offered_message() {
+    let [high, low] = [1 << 20, 100 << 10].map(|rate_bytes_max| {
+        let mut lan = blocked_by_a_small_mtu(rate_bytes_max);
+        lan.run(LOST_AFTER_MILLIS + 100_000);
+        lan.delivered(2)
+    });
+    assert_eq!(high, ["lost 1-1", "later"]);
+    assert!(low.is_empty(), "{low:?}");
+}
+
+// Rule C1.
+#[test]
+#[ignore = "long"]
+fn loss_of_a_later_message_does_not_restart_the_wait_for_the_first_gap() {
+    let mut lan = blocked_by_a_small_mtu(u32::MAX);
+    lan.run(10_000);
+    lan.send_text(1, "blocked");
+    run_without(&mut lan, "blocked", 100);
+    lan.send_text(1, "last");
+    run_without(&mut lan, "blocked", 1_000);
+    lan.nodes.remove(&1);
+
+    run_without(&mut lan, "blocked", 38_000);
+    assert_eq!(lan.delivered(2)[..3], ["lost 3-3", "lost 1-1", "later"]);
+}
