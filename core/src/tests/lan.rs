@@ -30,8 +30,9 @@ use crate::wire::{Kind, describe};
 /// The profile `long` has no debug assertions, and checks after every event.
 const CHECK_INTERVAL: u64 = if cfg!(debug_assertions) { 17 } else { 1 };
 
-/// The same for a node whose member maps have at least `LARGE_STORE_ENTRIES` entries.
-const LARGE_STORE_CHECK_INTERVAL: u64 = 500;
+/// The same for a node whose member maps have at least `LARGE_STORE_ENTRIES` entries, and for a test that
+/// sets `Lan::has_large_caches`.
+const LARGE_NODE_CHECK_INTERVAL: u64 = 500;
 const LARGE_STORE_ENTRIES: usize = 1_000;
 
 /// How the test network assigns each process its initial address.
@@ -105,6 +106,8 @@ pub(crate) struct Lan {
     pub(crate) delay: Duration,
     /// The extended settings for nodes that start later.
     pub(crate) extended: ExtendedConfig,
+    /// Whether the test caches so many broadcasts that it cannot scan them after every event.
+    pub(crate) has_large_caches: bool,
     event_count: u64,
 }
 
@@ -162,6 +165,7 @@ impl Lan {
             ballot_writes: BTreeSet::new(),
             delay: Duration::from_millis(1),
             extended: ExtendedConfig::default(),
+            has_large_caches: false,
             event_count: 0,
         };
 
@@ -259,8 +263,8 @@ impl Lan {
         let actions = node.handle(event, self.now);
         self.event_count += 1;
 
-        let is_check_due = if has_large_store(node) {
-            self.event_count.is_multiple_of(LARGE_STORE_CHECK_INTERVAL)
+        let is_check_due = if self.has_large_caches || has_large_store(node) {
+            self.event_count.is_multiple_of(LARGE_NODE_CHECK_INTERVAL)
         } else {
             is_command || self.event_count.is_multiple_of(CHECK_INTERVAL)
         };

@@ -88,6 +88,7 @@ fn cache_of_the_documented_size_survives_a_partition() {
     let mut config = Config::lan("test");
     config.broadcast.cache_bytes_max = per_second * (bytes + 130) * (partition_seconds + 15) * 11 / 10;
     let mut lan = Lan::with(3, &config);
+    lan.has_large_caches = true;
     lan.run(13_000);
 
     // The stream continues while the partition heals.
