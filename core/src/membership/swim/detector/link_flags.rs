@@ -50,6 +50,8 @@ pub(in crate::membership::swim) struct LinkFlags {
     /// The part of `flagged` that is hidden.
     in_force: BTreeSet<NodeId>,
     surge: Surge,
+    /// The most flags at any review of the current surge.
+    surge_peak: usize,
     /// Whether a known member has set its flag since the last review.
     has_new_flag: bool,
     /// The version of the member table at the last review.
@@ -76,19 +78,24 @@ impl LinkFlags {
     }
 
     /// Updates the surge, and returns whether all flags must be ignored.
-    fn update_surge(&mut self, members: usize, cx: &Ctx<'_>) -> bool {
+    fn update_surge(&mut self, members: usize, config: &Config, now: Time) -> bool {
         let are_too_many = self.flagged.len() > flags_max(members);
         let are_few = self.flagged.len() <= (members / FEW_ONE_IN).max(1);
 
         // Only a new flag starts a surge. A join or a partition shrinks the view of single members, which
         // would then disagree with the others for as long as the flags last.
         let has_new_flag = core::mem::take(&mut self.has_new_flag);
+        let earlier_peak = if self.surge == Surge::None { 0 } else { self.surge_peak };
+        self.surge_peak = earlier_peak.max(self.flagged.len());
+
         self.surge = match self.surge {
             _ if self.flagged.is_empty() => Surge::None,
+            // The flags were too many only for a shrunken view, so the other members have seen no surge.
+            _ if self.surge_peak <= flags_max(members) => Surge::None,
             Surge::None if are_too_many && !are_few && has_new_flag => Surge::Lasting,
-            Surge::Lasting if are_few => Surge::Ending(cx.now + incident_memory(cx.config)),
+            Surge::Lasting if are_few => Surge::Ending(now + incident_memory(config)),
             Surge::Ending(_) if !are_few => Surge::Lasting,
-            Surge::Ending(at) if at <= cx.now => Surge::None,
+            Surge::Ending(at) if at <= now => Surge::None,
             Surge::None | Surge::Lasting | Surge::Ending(_) => self.surge,
         };
         are_too_many || self.surge != Surge::None
@@ -132,7 +139,7 @@ impl Members {
         let Self { link_flags, table, local, .. } = self;
         let has_flag = |entry: Entry<'_>| entry.is_live() && entry.supports(Capability::BadLink);
         link_flags.flagged.retain(|id| table.get(*id).is_some_and(has_flag));
-        let are_ignored = link_flags.update_surge(table.live(), cx);
+        let are_ignored = link_flags.update_surge(table.live(), cx.config, cx.now);
 
         let me = local.id;
         for id in link_flags.in_force.clone() {
@@ -167,5 +174,30 @@ impl Members {
         if self.table.get(id).is_some_and(Entry::is_on_probation) && self.local_probation(id).is_none() {
             self.accept(id, cx);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns whether two flags are ignored among ten members, after a peak of flags in a view of seven.
+    fn are_ignored_after(peak: u64) -> bool {
+        let config = Config::lan("test");
+        let mut flags = LinkFlags::default();
+        for id in 1..=peak {
+            flags.on_set(NodeId(id));
+        }
+        assert!(flags.update_surge(7, &config, Time::ZERO));
+
+        flags.flagged.retain(|id| id.0 <= 2);
+        flags.update_surge(10, &config, Time::from_secs(1))
+    }
+
+    // Rule B29.
+    #[test]
+    fn surge_ends_if_only_a_shrunken_view_had_too_many_flags() {
+        assert!(!are_ignored_after(2));
+        assert!(are_ignored_after(3));
     }
 }
