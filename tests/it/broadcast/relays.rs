@@ -46,9 +46,9 @@ fn messages_are_only_briefly_delayed_when_relays_crash() -> Checked {
         group.lan.sim.crash(Index(index))?;
     }
 
-    // The crashes have not been detected yet.
-    let first = group.broadcast_text(0, "at once")?;
-    let elapsed = group.until_delivered(&[first], millis(600))?;
+    // The crashes have not been detected yet. One origin in three chooses no crashed delegate.
+    let first: Result<Vec<_>, _> = (0..8).map(|origin| group.broadcast_text(origin, "at once")).collect();
+    let elapsed = group.until_delivered(&first?, millis(600))?;
     let ids = broadcast_round_robin(&mut group, &[0, 1, 2], 30)?;
     group.until_delivered(&ids, millis(600))?;
     assert!(elapsed > millis(20), "a crashed relay delays the message: {elapsed:?}");
@@ -191,10 +191,10 @@ fn broadcast_reaches_1000_members_within_40_ms() -> Checked {
     group.lan.notices.clear();
 
     // At 5% loss, about one report in 80 is later, because the same datagram is lost repeatedly.
-    for (loss_ppm, within, late_max) in [(0, 80, 0), (50_000, 250, 1)] {
+    for (loss_ppm, within, count, late_max) in [(0, 80, 20, 0), (50_000, 250, 100, 5)] {
         group.lan.sim.set_network(NetworkConfig::uniform(link().with_loss(loss_ppm)))?;
         let mut late = 0;
-        for index in 3..23 {
+        for index in (3..23).cycle().take(count) {
             let id = group.accepted(index, Broadcast::new("", vec![7; 64]).report(secs(30)))?;
             group.lan.sim.run_for(millis(within))?;
             let all = Some(Reached::All { without: Vec::new() });
