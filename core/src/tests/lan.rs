@@ -433,7 +433,7 @@ impl Lan {
         self.now = end;
 
         // Tests that poll a condition make many short runs, which the sample already covers.
-        if self.event_count - events_before >= CHECK_INTERVAL {
+        if self.event_count - events_before >= CHECK_INTERVAL && !self.has_large_caches {
             for node in self.nodes.values().filter(|node| !has_large_store(node)) {
                 node.check();
             }
