@@ -37,6 +37,7 @@ const BUGS: [(&str, Search); 8] = searches![
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn the_default_seeds_find_each_bug_and_pass_its_correction() {
     for (name, search) in BUGS {
         assert!(search(Version::Buggy, 0..100).is_err(), "{name} is not found");
@@ -46,6 +47,7 @@ fn the_default_seeds_find_each_bug_and_pass_its_correction() {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn nine_of_ten_ranges_of_seeds_find_each_bug() {
     let finds = BUGS.map(|(name, search)| {
         // To save time, this tries only the seeds that have aimed runs, and stops at the first failure.
@@ -62,6 +64,7 @@ fn nine_of_ten_ranges_of_seeds_find_each_bug() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn an_aimed_failure_names_its_step_shrinks_and_repeats() {
     let test = bugs::early_acknowledgement(Version::Buggy).faults([Kind::Crashes]).seeds(0..20);
     test.clone().without_aimed_runs().run();
@@ -76,6 +79,7 @@ fn an_aimed_failure_names_its_step_shrinks_and_repeats() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn the_failure_of_a_seed_precedes_that_of_an_earlier_aimed_run() {
     let test = bugs::lost_update(Version::Buggy).shrink_for(Duration::ZERO).seeds(0..1_000);
     let unaimed = test.clone().without_aimed_runs().try_run().expect_err("a rare seed finds the bug");

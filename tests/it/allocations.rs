@@ -157,6 +157,7 @@ fn small_preset_delivers_broadcasts_within_heap_limit() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn small_preset_stays_within_its_heap_limit_under_sustained_load() {
     for (seconds, payload_bytes) in [(40, 64), (12, 0)] {
         let peak = heap_peak(&Config::small("test"), seconds, payload_bytes);

@@ -64,6 +64,7 @@ fn run(seed: u64, restore_ppm: u32) -> Result<(u64, u64), Violation> {
 // Rule G1: each journal segment starts with a snapshot.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn restoring_checkpoints_does_not_change_trace() -> Checked {
     for seed in 400..404 {
         let (plain_hash, plain_restores) = run(seed, 0)?;

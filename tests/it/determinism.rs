@@ -141,6 +141,7 @@ fn membership_traces_match_their_golden_hashes() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn broadcast_traces_match_their_golden_hashes() -> Checked {
     golden("golden-broadcast.txt", 700..740, hash_of_broadcasts)
 }
@@ -208,6 +209,7 @@ fn golden_fault_plans_are_distinct() {
 /// values.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn fault_plan_traces_match_their_golden_hashes() {
     let mut hashes = String::new();
     let mut exercised = BTreeSet::new();

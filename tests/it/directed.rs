@@ -42,6 +42,7 @@ fn spoofer_does_not_attract_the_traffic_of_a_reachable_member() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn traffic_subsides_after_a_link_rate_is_lifted() {
     let steps = r#"
         { at = "5s", op = "link-rate", node = "n2", kbit = 200 },

@@ -145,6 +145,7 @@ fn single_member_elects_itself_within_2_s() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn bully_mode_elects_the_highest_ranked_member() -> Checked {
     for members in [3, 5, 20] {
         let mut lan = Lan::new(u64::from(702 + members), &config(ElectionMode::Bully))?;
@@ -168,6 +169,7 @@ fn bully_mode_elects_the_highest_ranked_member() -> Checked {
 // Rule E7: leases favour a stable leader over priority.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn restarted_bully_leader_regains_leadership_after_a_failover() -> Checked {
     let mut lan = Lan::configured(730, 5, &config(ElectionMode::Bully))?;
     lan.until_leader_agreed(secs(5), 0..5, None)?;
@@ -195,6 +197,7 @@ fn lower_priority_joiner_does_not_change_leader() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn highest_bully_leader_wins_when_a_partition_heals() -> Checked {
     let mut lan = Lan::configured(732, 6, &config(ElectionMode::Bully))?;
     lan.until_leader_agreed(secs(5), 0..6, None)?;
@@ -245,6 +248,7 @@ fn elections_converge_under_loss_and_duplication() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn failover_takes_at_most_detection_time_plus_lease() -> Checked {
     for seed in 740..750 {
         let (mut lan, leader) = Lan::with_leader(seed, 5, &config(ElectionMode::Lease))?;
@@ -270,6 +274,7 @@ fn failover_takes_at_most_detection_time_plus_lease() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn isolated_leader_steps_down_before_next_election() -> Checked {
     let (mut lan, leader) = Lan::with_leader(750, 5, &config(ElectionMode::Lease))?;
     lan.sim.partition(&Partition::Isolate { nodes: vec![Index(leader)] })?;
@@ -300,6 +305,7 @@ fn leader_paused_past_its_lease_does_not_lead_on_resume() -> Checked {
 // Rule E6: pre-vote protects the current leader.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn voters_with_one_way_or_flapping_links_do_not_unseat_leader() -> Checked {
     let flap = Flap { down: secs(6), up: secs(4) };
     let single = |index| vec![Index(index)];
@@ -326,6 +332,7 @@ fn voters_with_one_way_or_flapping_links_do_not_unseat_leader() -> Checked {
 // Rule E6: pre-vote protects the current leader.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_leader_survives_an_isolation_shorter_than_its_lease() -> Checked {
     let mut config = config(ElectionMode::Lease);
     config.election.lease = secs(12);
@@ -375,6 +382,7 @@ fn fail_over_with_drift(
 // Rule E4: a lease expires at the leader first.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn leases_do_not_overlap_within_configured_drift() -> Checked {
     for seed in 760..775 {
         fail_over_with_drift(seed, 1, |checks| checks)?;
@@ -386,6 +394,7 @@ fn leases_do_not_overlap_within_configured_drift() -> Checked {
 /// leaders.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn fencing_tokens_stay_ordered_when_clock_drift_makes_leases_overlap() -> Checked {
     let overlap = (760..775).find_map(|seed| fail_over_with_drift(seed, 40, |checks| checks).err());
     assert_eq!(overlap.map(|violation| violation.check), Some("CE1"));
@@ -434,6 +443,7 @@ fn tokens_of_a_free_lock_increase_across_a_failover() -> Checked {
 // Rule F5: replay protection.
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn replayed_votes_do_not_elect_second_leader() -> Checked {
     let (mut lan, leader) = Lan::with_leader(48, 5, &config(ElectionMode::Lease))?;
     lan.sim.set_key_file(None, &[0], false)?;

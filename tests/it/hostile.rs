@@ -195,6 +195,7 @@ fn requests_to_reconcile_unknown_tables_are_ignored() {
 // Rule B3: tombstones carry their age.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn replayed_join_does_not_revive_forgotten_member() -> Checked {
     // The replay must fail both from the member's original address and from a different address (rule B10).
     let mut config = lan();
@@ -305,6 +306,7 @@ fn corrupt_datagrams_are_dropped() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn random_message_bodies_preserve_invariants() {
     // Any peer can wrap arbitrary bytes in a valid envelope.
     let mut bench = pair();

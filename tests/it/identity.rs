@@ -93,6 +93,7 @@ fn check_duplicate_stops(seed: u64, clock: WallClock, loss_ppm: u32) -> Checked 
 // Rule A2a: a new process waits until its id is free.
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn duplicate_cannot_take_id_of_running_process() -> Checked {
     let hour = secs(3_600);
     for clock in [WallClock::Right, WallClock::Ahead(hour), WallClock::Behind(hour), WallClock::Year1970] {
@@ -108,6 +109,7 @@ fn duplicate_cannot_take_id_of_running_process() -> Checked {
 // Rule A2a: a new process waits until its id is free.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn waiting_duplicate_takes_over_when_original_leaves() -> Checked {
     for seed in 510..520 {
         let mut lan = four_members(seed)?;
@@ -129,6 +131,7 @@ fn waiting_duplicate_takes_over_when_original_leaves() -> Checked {
 // Rule A2a: a new process waits until its id is free.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn waiting_duplicate_takes_over_when_original_is_down() -> Checked {
     for seed in 520..530 {
         let mut lan = four_members(seed)?;
@@ -181,6 +184,7 @@ fn check_single_survivor(mut lan: Lan, first: Index, second: Index, case: &str) 
 // Rule A2c: cloned processes reseed.
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn exactly_one_copy_of_a_cloned_process_survives() -> Checked {
     for seed in 530..540 {
         // The original keeps running, and the copy is notified of its new address.
@@ -228,6 +232,7 @@ fn exactly_one_copy_of_a_cloned_process_survives() -> Checked {
 // Rule A2b: rank decides between duplicate processes.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn only_one_process_survives_when_an_id_is_duplicated_during_a_partition() -> Checked {
     for seed in 540..550 {
         let mut lan = four_members(seed)?;
@@ -258,6 +263,7 @@ fn only_one_process_survives_when_an_id_is_duplicated_during_a_partition() -> Ch
 // Rule A2c: cloned processes reseed.
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn crashed_process_rejoins_when_resumed_from_a_snapshot() -> Checked {
     for seed in 550..560 {
         for elsewhere in [false, true] {

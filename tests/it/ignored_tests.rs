@@ -1,4 +1,4 @@
-//! Checks that a step of `.ci/run` runs every ignored test.
+//! Checks that a step of `.ci/run` runs every ignored test, and that the gate compiles no slow scenario.
 
 use std::path::{Path, PathBuf};
 
@@ -45,4 +45,18 @@ fn every_ignored_test_belongs_to_a_step() {
         }
     }
     assert!(orphans.is_empty(), "no step runs these tests:\n{}", orphans.join("\n"));
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn unoptimised_build_contains_no_slow_scenario() {
+    // With `--bench` the harness runs no test, and prints each one with the reason of its `#[ignore]`.
+    let mut harness = std::process::Command::new(std::env::current_exe().expect("the test has a path"));
+    let output = harness.args(["--bench", "--format", "pretty", "--color", "never"]).output();
+    let list = String::from_utf8(output.expect("the harness starts").stdout).expect("names are UTF-8");
+    assert!(list.contains("unoptimised_build_contains_no_slow_scenario"), "{list}");
+
+    let slow: Vec<_> =
+        list.lines().filter(|line| line.ends_with(", long") || line.ends_with(", deep")).collect();
+    assert!(slow.is_empty(), "add `#[cfg(any(clippy, not(debug_assertions)))]` to:\n{}", slow.join("\n"));
 }

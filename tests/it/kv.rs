@@ -59,6 +59,7 @@ fn keys(count: usize) -> Vec<Vec<Write>> {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn write_reaches_256_members_within_40_ms() -> Checked {
     let config = lan();
     let node_config = config.clone();
@@ -90,6 +91,7 @@ fn write_reaches_256_members_within_40_ms() -> Checked {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn joiner_syncs_10_000_keys_within_1_s() -> Checked {
     let mut lan = Lan::of(602, 16)?;
     for (writer, writes) in (0..).zip(keys(10_000)) {
@@ -139,6 +141,7 @@ const FIRST_REPLICA_DELAY: Duration = millis(10 + 5 + 1);
 // Rule D3: batches of writes that arrive out of order are buffered.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn unreachable_members_do_not_delay_replication() -> Checked {
     let mut lan = Lan::of(606, 12)?;
     lan.sim.run_for(secs(10))?;
@@ -165,6 +168,7 @@ fn unreachable_members_do_not_delay_replication() -> Checked {
 // Rule D3: batches of writes that arrive out of order are buffered.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn write_survives_writer_crash_while_members_are_unreachable() -> Checked {
     let mut lan = Lan::of(607, 12)?;
     lan.sim.run_for(secs(10))?;
@@ -191,6 +195,7 @@ fn write_survives_writer_crash_while_members_are_unreachable() -> Checked {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn rolling_restart_without_disks_loses_no_key() -> Checked {
     let mut lan = Lan::of(604, 16)?;
     for (writer, writes) in (0..).zip(keys(2_000)) {
@@ -212,6 +217,7 @@ fn rolling_restart_without_disks_loses_no_key() -> Checked {
 // Rule D15: readiness and leaving protect KV data.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn rolling_replacement_that_waits_for_readiness_loses_no_key() -> Checked {
     let mut lan = Lan::of(614, 3)?;
     lan.until_all_synced()?;
@@ -238,6 +244,7 @@ fn rolling_replacement_that_waits_for_readiness_loses_no_key() -> Checked {
 // Rule D10: KV deletes leave tombstones.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn values_and_tombstones_survive_full_cluster_restart() -> Checked {
     let mut lan = Lan::of(605, 5)?;
     lan.kv(0, [Write::put("stays", "a"), Write::put("gone", "b")])?;
@@ -264,6 +271,7 @@ fn values_and_tombstones_survive_full_cluster_restart() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn small_write_to_large_store_is_persisted_promptly() -> Checked {
     let mut lan = Lan::of(619, 3)?;
     for key in 0..60 {
@@ -286,6 +294,7 @@ fn small_write_to_large_store_is_persisted_promptly() -> Checked {
 // Rule D9: the last of concurrent KV writes wins.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn last_write_wins_after_partition() -> Checked {
     let mut lan = Lan::of(606, 10)?;
     lan.kv(0, [Write::put("k", "both"), Write::put("gone", "x")])?;
@@ -363,6 +372,7 @@ fn put_if_absent_during_initial_sync_does_not_overwrite_value() -> Checked {
 // Rule D11: expired KV values leave tombstones.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn expired_value_stays_expired_after_restart() -> Checked {
     let mut lan = Lan::of(609, 4)?;
     lan.kv(0, [Write::put("k", "old")])?;
@@ -422,6 +432,7 @@ fn clock_one_year_ahead_does_not_block_later_writes() -> Checked {
 // Rule D9: the last of concurrent KV writes wins.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn frequently_written_key_triggers_no_reconciliation() -> Checked {
     let config = lan();
     let delay = millis(60);
@@ -450,6 +461,7 @@ fn frequently_written_key_triggers_no_reconciliation() -> Checked {
 // Rule D13: compatibility with members without the KV store.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn writes_are_relayed_by_members_that_lack_kv_support() -> Checked {
     let config = lan();
     let node_config = config.clone();
@@ -478,6 +490,7 @@ fn writes_are_relayed_by_members_that_lack_kv_support() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn feature_flags_stay_readable_during_partition() -> Checked {
     let mut lan = Lan::configured(613, 6, &Config::lan("flags"))?;
     lan.until_all_synced()?;

@@ -1,8 +1,8 @@
 //! The scenario tests of bruit.
 //!
-//! A module whose tests are all ignored is compiled only in the optimised profiles, which run them, and for clippy.
+//! Ignored tests are compiled only in the optimised profiles, which run them, and for clippy.
 
-// Some helpers serve only those modules.
+// Some helpers serve only those tests.
 #![cfg_attr(all(debug_assertions, not(clippy)), allow(dead_code, unused_imports))]
 
 extern crate alloc;

@@ -53,6 +53,7 @@ fn immediate_leave_is_seen_within_500_ms() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn indirect_probes_prevent_false_down_on_broken_link() -> Checked {
     let mut lan = Lan::of(4, 3)?;
     lan.sim.partition(&Partition::Pair { a: Index(0), b: Index(1) })?;
@@ -228,6 +229,7 @@ fn member_rejoins_with_stale_disk() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn cluster_converges_after_mass_restart() -> Checked {
     // After the restart, each member is still listed with its previous boot, and gossip about those records
     // has long stopped (rule A4).
@@ -247,6 +249,7 @@ fn cluster_converges_after_mass_restart() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn member_rejoins_at_new_address() -> Checked {
     let mut lan = Lan::of(16, 5)?;
     lan.command(0, Command::Leave { within: secs(5) })?.expect("the leave is accepted");
@@ -274,6 +277,7 @@ fn member_rejoins_at_new_address() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn address_change_causes_no_false_down() -> Checked {
     let mut lan = Lan::of(17, 5)?;
     lan.sim.move_to_new_address(Index(2))?;
@@ -303,6 +307,7 @@ fn crash_is_detected_when_another_member_reuses_address() -> Checked {
 // Rule B13: the cluster name has no default.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn clusters_with_different_names_do_not_merge() -> Checked {
     let name = |id: NodeId| if [3, 5].contains(&id.0) { "blue" } else { "red" };
     let red = Config::lan("red");
@@ -402,6 +407,7 @@ fn member_is_admitted_when_its_admission_request_times_out() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn metadata_update_reaches_all_members() -> Checked {
     let mut lan = Lan::of(34, 16)?;
     let meta = vec![7; 512];

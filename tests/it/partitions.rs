@@ -12,6 +12,7 @@ fn split_at(lan: &mut Lan, left: u32) -> Result<CutId, Violation> {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn partition_of_25_hours_heals_through_seed() -> Checked {
     // Rule B8: after 24 hours the two sides have forgotten each other, and only the seed is still contacted.
     let mut lan = Lan::of(100, 4)?;
@@ -28,6 +29,7 @@ fn partition_of_25_hours_heals_through_seed() -> Checked {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn long_partition_causes_no_false_down_within_either_side() -> Checked {
     // Rule B1: a Down report from another member only starts a suspicion.
     for seed in 101..105 {
@@ -52,6 +54,7 @@ fn long_partition_causes_no_false_down_within_either_side() -> Checked {
 // Rule B1: a Down report from another member only starts a suspicion.
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn sides_merge_within_30_s_after_a_partition_of_10_minutes() -> Checked {
     // Each side has 100 members. `bruit-sim bench` measures sides of 500.
     let mut lan = Lan::of(105, 200)?;
@@ -67,6 +70,7 @@ fn sides_merge_within_30_s_after_a_partition_of_10_minutes() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn no_member_is_marked_down_during_a_short_partition() -> Checked {
     let mut lan = Lan::of(106, 10)?;
     split_at(&mut lan, 5)?;
@@ -95,6 +99,7 @@ fn isolated_member_rejoins_after_being_marked_down() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn member_that_resumes_with_a_full_inbox_does_not_mark_peers_down() -> Checked {
     // A late wake-up must extend the probe deadlines (rule B7), even if the driver fires its timers before it
     // reads the socket.
@@ -123,6 +128,7 @@ fn member_that_resumes_with_a_full_inbox_does_not_mark_peers_down() -> Checked {
 // Rule B7: late wake-ups extend deadlines.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn no_member_is_marked_down_during_short_pauses() -> Checked {
     let mut lan = Lan::of(111, 20)?;
     for round in 0..20 {
@@ -138,6 +144,7 @@ fn no_member_is_marked_down_during_short_pauses() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn member_tables_stay_in_sync_while_a_tombstone_expires() -> Checked {
     // The members, including two late joiners, learn of a crash at different times. All must eventually drop
     // the tombstone (rule B3).
@@ -175,6 +182,7 @@ fn member_tables_stay_in_sync_while_a_tombstone_expires() -> Checked {
 // Rule B1: a Down report from another member only starts a suspicion.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn no_member_is_marked_down_when_a_link_flaps() -> Checked {
     let mut lan = Lan::of(113, 10)?;
     let flap = Flap { down: secs(3), up: secs(3) };
@@ -193,6 +201,7 @@ fn no_member_is_marked_down_when_a_link_flaps() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn healthy_members_stay_up_when_one_member_cannot_receive() -> Checked {
     // All datagrams to n10 are dropped for ten minutes. The other members may mark only n10 Down.
     let mut lan = Lan::of(114, 10)?;
@@ -213,6 +222,7 @@ fn healthy_members_stay_up_when_one_member_cannot_receive() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn member_with_lossy_link_causes_no_false_down() -> Checked {
     let mut lan = Lan::of(115, 10)?;
     let gray = Gray { loss_ppm: 500_000, delay: millis(200) };
@@ -238,6 +248,7 @@ fn member_with_lossy_link_causes_no_false_down() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn partition_heals_with_memberlist_preset() -> Checked {
     let config = Config::memberlist_lan("test");
     let mut lan = Lan::configured(116, 10, &config)?;

@@ -20,6 +20,7 @@ fn verdict(header: &str, steps: &[&str]) -> Verdict {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn documented_failover_scenario_meets_its_expectations() {
     let page = include_str!("../../docs/internals/scenario-files.md");
     let text = page.split("```toml\n").find(|block| block.starts_with("name = \"failover\""));
@@ -71,6 +72,7 @@ fn invalid_settings_and_loads_are_rejected() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn member_can_use_locks_without_a_direct_link_to_the_leader() {
     for link in [r#"from = "n3", to = "n4""#, r#"from = "n3", to = "n4", one_way = true"#] {
         let steps = format!(
@@ -90,6 +92,7 @@ fn member_can_use_locks_without_a_direct_link_to_the_leader() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn voters_have_a_leader_when_only_a_non_voter_connects_them() {
     let steps = r#"
         { at = "15s", op = "break-link", from = "n1", to = "n2", until = "80s" },
@@ -101,6 +104,7 @@ fn voters_have_a_leader_when_only_a_non_voter_connects_them() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn frequently_written_key_does_not_starve_a_later_key() {
     let header = "nodes = 2\nfor = '30s'\nnetwork = { link = { delay = { constant = '75ms' } } }";
     let steps = r#"
@@ -114,6 +118,7 @@ fn frequently_written_key_does_not_starve_a_later_key() {
 // to that member's pace (rule C13).
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_broadcast_backlog_does_not_delay_small_kv_writes() {
     let flood = r#"
         { at = "10s", op = "every", period = "10ms", until = "22s", do = [{ op = "broadcast", node = "n1", bytes = 16000, count = 4 }] },
@@ -186,6 +191,7 @@ fn an_injected_crash_loop_keeps_its_target_after_a_failover() {
 // Rule E35. With some seeds, the holder learns of the resignation before its last claim is confirmed.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn unlock_that_crosses_a_resignation_frees_the_lock() {
     let steps = r#"
         { at = "0s", op = "set", setting = "election.mode", value = "lease" },

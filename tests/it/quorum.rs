@@ -214,6 +214,7 @@ fn quorum_state_reflects_roster_and_network_changes() -> Checked {
 // Rule E9: the quorum state is advisory.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn majority_side_keeps_quorum() -> Checked {
     for seed in 607..612 {
         let mut lan = Lan::of_voters(seed, 5)?;
@@ -327,6 +328,7 @@ fn members_of_a_failed_zone_are_suspected_before_being_marked_down() -> Checked 
 // Rule E15: the nodes of an inactive domain rejoin when it is reactivated.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn deactivating_failed_zones_restores_the_quorum() -> Checked {
     let mut lan = Lan::configured(616, 6, &config())?;
     lan.set_roster(0, zones())?;

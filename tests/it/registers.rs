@@ -42,6 +42,7 @@ fn serving_cluster() -> Result<Lan, Violation> {
 // Rule I13.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn equally_slow_disks_do_not_rotate_the_leader() -> Checked {
     for delay in [millis(500), secs(2), secs(4)] {
         let mut lan = serving_cluster()?;
@@ -97,6 +98,7 @@ fn successful_writes(lan: &Lan) -> u64 {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn full_table_is_listed_and_copied_under_writes_and_packet_loss() -> Checked {
     let mut lan = serving_cluster()?;
     for row in 0..FULL_ROWS {
@@ -162,6 +164,7 @@ fn assert_tolerated(writes_per_second: u32, slow_down: &[Op]) -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn registers_tolerate_a_round_trip_of_400_ms() -> Checked {
     let link = Link::with_delay(Delay::Uniform { min: millis(195), max: millis(205) });
     assert_tolerated(5, &[Op::Network { network: NetworkConfig::uniform(link) }])
@@ -169,12 +172,14 @@ fn registers_tolerate_a_round_trip_of_400_ms() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn registers_tolerate_disk_writes_of_one_second() -> Checked {
     assert_tolerated(5, &[0, 1, 2].map(|voter| Op::DiskDelay { node: Index(voter), delay: secs(1) }))
 }
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn registers_tolerate_a_voter_whose_link_is_slower_than_the_writes() -> Checked {
     assert_tolerated(20, &[Op::LinkRate { node: FOLLOWER, kbit: 100, queue_bytes: 65_536 }])
 }
@@ -182,6 +187,7 @@ fn registers_tolerate_a_voter_whose_link_is_slower_than_the_writes() -> Checked 
 /// No probe has found the broken link yet, so requests for parts take the return path of forwarded responses.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn list_is_downloaded_around_a_link_that_has_just_broken() -> Checked {
     let mut lan = cluster_with_leader(24)?;
     for row in 0..40 {

@@ -53,6 +53,7 @@ fn stored_fuzz_inputs_for_a_node_cause_no_panic() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn stored_fuzz_inputs_for_a_cluster_cause_no_panic() {
     replay("cluster", bytes::cluster);
 }
@@ -64,12 +65,14 @@ fn stored_fuzz_inputs_for_the_quorum_cause_no_panic() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn stored_fuzz_inputs_for_elections_cause_no_panic() {
     replay("election", bytes::election);
 }
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn stored_fuzz_inputs_for_locks_cause_no_panic() {
     replay("locks", bytes::locks);
 }
@@ -91,6 +94,7 @@ fn stored_fuzz_inputs_for_broadcasts_cause_no_panic() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn stored_fuzz_inputs_for_a_hostile_peer_cause_no_panic() {
     replay("peer", bytes::peer);
 }
@@ -117,6 +121,7 @@ fn stored_fuzz_inputs_for_registers_cause_no_panic() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn stored_fuzz_inputs_for_restored_slots_cause_no_panic() {
     replay("slots", bytes::slots);
 }

@@ -128,6 +128,7 @@ fn no_request_fails_at_half_of_a_thin_lossy_link() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn no_request_fails_at_half_of_other_lossy_links() -> Checked {
     for (kbit, bytes) in [(1_000, 100), (1_000, 16_000), (10_000, 900)] {
         (1..=3).try_for_each(|seed| assert_no_request_fails_on_a_lossy_link(seed, kbit, bytes, 20))?;
@@ -137,6 +138,7 @@ fn no_request_fails_at_half_of_other_lossy_links() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn no_long_request_fails_at_half_of_a_lossy_link() -> Checked {
     (1..=3).try_for_each(|seed| assert_no_request_fails_on_a_lossy_link(seed, 10_000, 65_000, 20))
 }
@@ -144,6 +146,7 @@ fn no_long_request_fails_at_half_of_a_lossy_link() -> Checked {
 // Rules J1 and J5.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn ten_times_the_capacity_of_a_thin_link_starves_no_other_protocol() -> Checked {
     for (kbit, bytes) in [(256, 900), (1_000, 900), (1_000, 16_000)] {
         let mut service = Service::new(1, VOTERS, millis(20))?;
@@ -160,6 +163,7 @@ fn ten_times_the_capacity_of_a_thin_link_starves_no_other_protocol() -> Checked 
 // Rule J6.
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn memory_of_an_owner_is_bounded_with_a_thousand_senders() -> Checked {
     const MEMBERS: u32 = 1_001;
     let mut service = Service::new(1, MEMBERS, millis(2))?;

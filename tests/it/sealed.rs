@@ -124,6 +124,7 @@ fn all_keyrings_match(lan: &Lan, keys: usize, unencrypted: bool) -> bool {
 // Rule F3: each pair of members uses a shared key.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn enabling_and_disabling_encryption_causes_no_false_down() -> Checked {
     let mut lan = Lan::of(31, 8)?;
     roll_out_key_file(&mut lan, &[3, 0, 7, 1, 6, 2, 5, 4], &[0], true)?;
@@ -160,6 +161,7 @@ fn a_keyless_member_stays_connected_until_encryption_is_enforced() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn the_key_file_lets_a_member_rejoin_after_a_missed_rollout() -> Checked {
     let mut lan = Lan::of(33, 6)?;
     lan.sim.crash(Index(5))?;

@@ -36,6 +36,7 @@ const REGRESSION_SEEDS: [(u64, &str); 5] = [
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn regression_seeds_pass() {
     for (seed, reason) in REGRESSION_SEEDS {
         let verdict = trial::run(&Plan::draw(seed), Vec::new()).verdict;
@@ -45,6 +46,7 @@ fn regression_seeds_pass() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn plans_with_omitted_layers_pass() {
     for seed in 0..2 {
         let verdict = trial::run_sampled(&Generator::Layers.plan(seed)).verdict;
@@ -54,6 +56,7 @@ fn plans_with_omitted_layers_pass() {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn generated_basic_plans_pass() {
     let mut failures = Vec::new();
     let mut idle = Vec::new();
@@ -80,6 +83,7 @@ fn generated_basic_plans_pass() {
 /// topology, store and lock. Running these plans with the correctness checks is left to `bruit-sim sweep`.
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn every_fault_kind_has_an_effect() {
     let mut missing: std::collections::BTreeSet<Kind> = Kind::all().collect();
     let plans = [Plans::Wide, Plans::Lives, Plans::Roads, Plans::Store, Plans::Locks];
@@ -129,6 +133,7 @@ fn regression_plans_are_valid() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn regression_plans_pass() {
     on_all_cores(&regression_plans(), |(path, plan)| assert_plan_passes(path, plan));
 }
@@ -136,6 +141,7 @@ fn regression_plans_pass() {
 /// A plan that has found one fault often finds another with a different seed.
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn regression_plans_pass_the_grades_with_other_seeds() {
     let plans = regression_plans();
     let runs: Vec<_> = plans.iter().flat_map(|stored| OTHER_SEEDS.map(move |seed| (stored, seed))).collect();
@@ -188,12 +194,14 @@ fn assert_plan_passes(path: &Path, plan: &Plan) {
 // Rules B24, E4, E27, E28 and E30: forwarding around broken links, lease expiry and failover.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn regression_scenarios_pass() {
     assert_scenarios_pass(0..2);
 }
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn regression_scenarios_pass_with_many_seeds() {
     assert_scenarios_pass(2..40);
 }

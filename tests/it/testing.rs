@@ -39,6 +39,7 @@ fn votes() -> Test<Voter> {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn failing_run_is_shrunk_to_the_fault_that_caused_it() {
     let run = || votes().try_run();
     let failure = run().expect_err("a voter that crashes forgets the votes");
@@ -69,12 +70,14 @@ fn failing_run_is_shrunk_to_the_fault_that_caused_it() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_buggy_application_passes_without_the_triggering_fault() {
     votes().without(Kind::Crashes).run();
 }
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn aged_test_passes_more_names_than_the_nodes_remember() {
     let test = check(Voter::default).seeds(0..1).faults([]).workload(vote).aged();
     test.finally("the nodes have forgotten most voters", |cluster| {
@@ -128,6 +131,7 @@ fn application_panic_is_reported_with_location() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn invariant_is_checked_after_every_event() {
     let test = check(Voter::default).seeds(0..3).workload(vote);
     let failure =
@@ -160,6 +164,7 @@ impl App for SlowConfirmer {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn liveness_deadline_starts_when_faults_end() {
     let within = |bound: Duration| {
         let test =
@@ -246,6 +251,7 @@ impl App for DatagramCounter {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn report_identifies_the_lost_datagram_that_caused_the_failure() {
     let send_once = |_: &mut DatagramCounter, cx: &mut Context<'_>| {
         let local_id = cx.id();
@@ -268,8 +274,10 @@ fn report_identifies_the_lost_datagram_that_caused_the_failure() {
     assert_eq!((after.members, after.operations, after.lost), (2, 1, Some(1)), "{failure}");
     assert!(failure.shrunk.complete, "{failure}");
 
-    let lost = "loses its datagram to n2: app-datagram port 1, 14 bytes";
-    assert!(failure.to_string().contains(lost), "{failure}");
+    let report = failure.to_string();
+    let (from, to) = if report.contains("n1    notes: asked") { (1, 2) } else { (2, 1) };
+    let lost = format!("n{from}    loses its datagram to n{to}: app-datagram port 1, 14 bytes");
+    assert!(report.contains(&lost), "{report}");
 }
 
 #[test]
@@ -331,6 +339,7 @@ impl App for Flag {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn report_shows_which_member_received_deletion() {
     let test = check(Flag::default).nodes(2..=3).seeds(0..20).workload(|_, cx| {
         let write = if cx.random().below(2) == 0 { Write::put("flag", "on") } else { Write::delete("flag") };
@@ -376,6 +385,7 @@ impl App for Worker {
 // Rule E17: a stale disk cannot change a running cluster.
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn cluster_started_with_named_voters_grants_a_lock() {
     for voters in [3, 2] {
         let test = check(|| Worker { ignores_lock_loss: false, is_working: false }).voters(voters);
@@ -394,6 +404,7 @@ fn cluster_started_with_named_voters_grants_a_lock() {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn the_failure_report_identifies_concurrent_lock_holders() {
     let test = check(|| Worker { ignores_lock_loss: true, is_working: false }).voters(3).seeds(0..400);
     let test = test.config(Config::local("careless")).shrink_for(secs(5));
@@ -458,6 +469,7 @@ fn the_wall_clock_continues_across_a_restart() {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_lock_returns_in_a_fifth_of_the_default_runs() {
     let test = check(|| Worker { ignores_lock_loss: false, is_working: false }).voters(3).seeds(0..20);
     let summary = test.try_run_with_summary().expect("the worker is correct");

@@ -24,6 +24,7 @@ fn tickets() -> Test<Tickets> {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn shards_return_in_a_fifth_of_the_default_runs() {
     let summary = tickets().seeds(0..20).try_run_with_summary().expect("the service is correct");
     assert!(summary.runs_with(Situation::ReturnedShard) * 5 >= summary.runs(), "{summary}");
@@ -67,6 +68,7 @@ fn no_result_depends_on_an_earlier_input() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_long_timeline_keeps_failed_writes_and_shard_moves() {
     // Isolate n1, give it orders, and bury the outcome under many later ones.
     let input = [&[8, 255, 8, 255, 12, 220, 5, 1, 5, 2, 9, 255][..], &[0x15, 3].repeat(20)].concat();
@@ -83,6 +85,7 @@ fn a_long_timeline_keeps_failed_writes_and_shard_moves() {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_correct_application_passes_arbitrary_inputs() {
     for seed in 0..40 {
         tickets().with(DEPLOYMENT_FAULTS).run_bytes(&Random::new(seed, 100, 0).bytes(128));

@@ -137,6 +137,7 @@ fn write_key(cx: &mut Context<'_>) {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_loop_of_notices_fails_with_the_repeated_notice() {
     type NewEcho = fn() -> Echo;
     let loops: [(&str, NewEcho); 3] = [
@@ -168,6 +169,7 @@ fn a_loop_of_notices_fails_with_the_repeated_notice() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_loop_of_notices_fails_a_fuzzers_input() {
     let failure = calm(|| Echo(|_, cx| write_key(cx))).try_run_bytes(&[]).expect_err("the application loops");
     assert_eq!(failure.violation.check, "time advances");
@@ -175,6 +177,7 @@ fn a_loop_of_notices_fails_a_fuzzers_input() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_large_burst_of_notices_is_no_loop() {
     /// Answers each change that a request has made with a write of its own.
     #[derive(Debug, Default)]
@@ -256,6 +259,7 @@ fn assigner(fails_over: bool) -> Test<Assigner> {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn only_a_test_that_loses_a_member_finds_a_missing_failover() {
     let summary = assigner(false).try_run_with_summary().expect("every member returns");
     assert!(summary.to_string().contains("no member stayed away; `lose_a_member`"), "{summary}");
@@ -270,6 +274,7 @@ fn only_a_test_that_loses_a_member_finds_a_missing_failover() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn no_run_loses_a_voter_that_the_majority_needs() {
     let test = check(Empty::default).nodes(2..=2).voters(2).faults([]).seeds(0..10).lose_a_member();
     let summary = test.finally("a leader", |run| run.leaders().count() == 1).try_run_with_summary();
@@ -341,6 +346,7 @@ fn the_text_and_the_report_show_the_state_at_the_failure() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_lost_member_is_no_restart_and_has_no_final_view() {
     let test = calm(Empty::default).nodes(3..=3).seeds(0..10).lose_a_member();
     let summary = test.try_run_with_summary().expect("it has no property");
@@ -388,6 +394,7 @@ fn is_everyone_live<P: Process>(run: &Cluster<P>) -> bool {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn the_deadline_waits_for_a_member_that_is_hidden_for_its_bad_link() {
     let mut config = bruit_core::Config::lan("test");
     config.election.lease = secs(10);
@@ -408,6 +415,7 @@ fn the_deadline_waits_for_a_member_that_is_hidden_for_its_bad_link() {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn an_empty_application_passes_with_and_without_voters() {
     for voters in [0, 3] {
         let test = check(Empty::default).voters(voters).finally("all are live", is_everyone_live);

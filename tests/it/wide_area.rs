@@ -114,6 +114,7 @@ impl Site {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn distant_member_keeps_up_with_a_stream() -> Checked {
     for (seed, loss_percent) in [(1, 0), (2, 0), (3, 1), (4, 1), (5, 5)] {
         let mut site = Site::new(seed, Config::wan("c"), &link(millis(150), loss_percent))?;
@@ -126,6 +127,7 @@ fn distant_member_keeps_up_with_a_stream() -> Checked {
 // Rule C7. The cache holds 7.4 s of this stream, and the link carries twice its rate.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn outage_loses_no_broadcast_that_the_cache_holds() -> Checked {
     for order in [Order::Arrival, Order::Origin] {
         let mut config = Config::wan("c");
@@ -147,6 +149,7 @@ fn outage_loses_no_broadcast_that_the_cache_holds() -> Checked {
 // Rule C16. An acknowledgement for each datagram would need twice this uplink.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn member_with_a_thin_uplink_keeps_up_with_a_stream() -> Checked {
     let mut site = Site::new(1, Config::wan("c"), &link(millis(30), 0))?;
     site.sim.set_link_rate(REMOTE, 10_000, 2 * QUEUE_BYTES)?;
@@ -159,6 +162,7 @@ fn member_with_a_thin_uplink_keeps_up_with_a_stream() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn thin_member_does_not_delay_the_others_and_reports_its_lag() -> Checked {
     let mut site = Site::new(1, Config::lan("c"), &link(millis(1), 0))?;
     site.sim.set_link_rate(REMOTE, 1_000, QUEUE_BYTES)?;
@@ -177,6 +181,7 @@ fn thin_member_does_not_delay_the_others_and_reports_its_lag() -> Checked {
 // Rule C17. If several members repaired the thin one together, their copies would take most of its link.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn thin_member_of_a_larger_cluster_catches_up_on_an_import() -> Checked {
     for seed in 1..=4 {
         let mut site = Site::new(seed, Config::lan("c"), &link(millis(1), 0))?;
@@ -210,6 +215,7 @@ fn short_broadcasts_cross_a_tunnel_that_drops_long_datagrams() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn renewed_key_outlives_an_import() -> Checked {
     (1..=5).try_for_each(renew_during_an_import)
 }
@@ -232,6 +238,7 @@ fn renew_during_an_import(seed: u64) -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn leave_over_a_lossy_link_hands_over_all_writes() -> Checked {
     let mut site = Site::new(1, Config::wan("c"), &link(millis(150), 1))?;
     site.import(REMOTE, 2_000)?;
@@ -245,6 +252,7 @@ fn leave_over_a_lossy_link_hands_over_all_writes() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn generated_networks_meet_their_targets() {
     let mut benchmark = std::process::Command::new(env!("CARGO_BIN_EXE_networks"));
     let output = benchmark.args(["0..6", "--light"]).output().expect("the benchmark starts");
@@ -254,6 +262,7 @@ fn generated_networks_meet_their_targets() {
 // Rules C7, C16 and C17.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn difficult_networks_meet_their_targets() {
     let networks = [
         (957_001, "anti-entropy fetches the KV writes of the outage"),
@@ -274,6 +283,7 @@ fn difficult_networks_meet_their_targets() {
 // Rule C13. The member still misses its target for the delay, because its first turn as a delegate fills its uplink.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn member_with_a_thin_uplink_is_not_starved_by_forwarding() {
     let mut benchmark = std::process::Command::new(env!("CARGO_BIN_EXE_networks"));
     let output = benchmark.arg("975206..975207").output().expect("the benchmark starts");

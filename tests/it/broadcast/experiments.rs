@@ -41,6 +41,7 @@ fn stream(
 // Rule C1: exactly-once delivery with bounded memory.
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn no_message_is_lost_at_thousands_per_second() -> Checked {
     for (name, broadcast) in presets() {
         for (per_second, delay_max_ms, loss) in [(4_000, 10, 0), (1_000, 100, 0), (4_000, 10, 50_000)] {
@@ -59,6 +60,7 @@ fn no_message_is_lost_at_thousands_per_second() -> Checked {
 // Rule C7: at most one request is in flight for each missing message.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn restarting_a_sender_twice_causes_no_retransmission_storm() -> Checked {
     for (name, broadcast) in presets() {
         let mut group = cluster_with_limit_check(50, 5, &config_with(broadcast))?;
@@ -86,6 +88,7 @@ fn restarting_a_sender_twice_causes_no_retransmission_storm() -> Checked {
 // Rule C1: exactly-once delivery with bounded memory.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn no_message_is_redelivered_after_partitioned_members_forget_each_other() -> Checked {
     for (name, broadcast) in presets() {
         let mut config = config_with(broadcast);
@@ -110,6 +113,7 @@ fn no_message_is_redelivered_after_partitioned_members_forget_each_other() -> Ch
 // Rule C4: messages from before a join are not reported lost.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn concurrent_joiners_see_no_loss_or_delay() -> Checked {
     for (name, broadcast) in presets() {
         for order in [Order::Arrival, Order::Origin] {
@@ -146,6 +150,7 @@ fn concurrent_joiners_see_no_loss_or_delay() -> Checked {
 // Rule C4: messages from before a join are not reported lost.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn disabling_history_does_not_skip_messages_sent_after_the_join() -> Checked {
     for (name, broadcast) in presets() {
         for seed in 0..5 {
@@ -166,6 +171,7 @@ fn disabling_history_does_not_skip_messages_sent_after_the_join() -> Checked {
 // Rule C1: exactly-once delivery with bounded memory.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn messages_stay_in_order_across_a_restart_of_their_sender() -> Checked {
     for (name, broadcast) in presets() {
         let config = config_with(BroadcastConfig { order: Order::Origin, ..broadcast });
@@ -238,6 +244,7 @@ fn delivery_is_blocked_while_the_disk_is_stalled() -> Checked {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn node_state_does_not_grow_with_message_count() -> Checked {
     for (name, broadcast) in presets() {
         let small = BroadcastConfig { cache_bytes_max: 256 << 10, pending_bytes_max: 128 << 10, ..broadcast };
@@ -279,6 +286,7 @@ fn broadcast_during_partition(
 // Rule C8: fragments have a fixed size.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn large_messages_are_repaired_after_partition() -> Checked {
     for (_, broadcast) in presets() {
         let (mut group, ids) = broadcast_during_partition(broadcast, 30, 60_000)?;
@@ -308,6 +316,7 @@ fn rate_limited_repair_loses_no_message_silently() -> Checked {
 // Rule C1: exactly-once delivery with bounded memory.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_message_is_not_reported_lost_while_a_peer_caches_it() -> Checked {
     for (name, broadcast) in presets() {
         for seed in 6_009..6_020 {
@@ -373,6 +382,7 @@ fn messages_buffered_for_ordering_are_delivered_after_restart() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn cache_stays_within_its_limit_while_the_disk_fails() -> Checked {
     let small = BroadcastConfig {
         persist_seen: PersistSeen::BeforeDelivery,

@@ -22,6 +22,7 @@ const fn fragment<'a>(message: &Message<'a>) -> Option<Fragment<'a>> {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn only_missing_fragments_are_retransmitted() -> Checked {
     let mut group = BroadcastCluster::of(350, 2, BroadcastConfig::relay())?;
     let capture = Capture::default();
@@ -68,6 +69,7 @@ fn only_missing_fragments_are_retransmitted() -> Checked {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn payloads_of_all_sizes_are_reassembled_under_loss() -> Checked {
     for (name, broadcast) in presets() {
         let mut group = BroadcastCluster::of(351, 6, broadcast)?;
@@ -125,6 +127,7 @@ fn a_member_with_a_smaller_mtu_can_retransmit_every_fragment() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn partly_reassembled_message_is_requested_again_after_eviction() -> Checked {
     // Twenty origins compete for sixteen reassembly buffers. The last fragment of each message is dropped at
     // first.
@@ -151,6 +154,7 @@ fn partly_reassembled_message_is_requested_again_after_eviction() -> Checked {
 // Rule C8: fragments have a fixed size.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn large_messages_are_delivered_over_a_slow_link_with_a_short_queue() -> Checked {
     const QUEUED_FRAGMENTS_MAX: usize = 27;
     let mut group = BroadcastCluster::of(351, 3, BroadcastConfig::relay())?;

@@ -162,6 +162,7 @@ fn assert_all_deliver(group: BroadcastCluster, sent: &[(u32, &str)], name: &str)
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn single_message_reaches_ten_members() -> Checked {
     for (name, broadcast) in all_configs() {
         assert_all_deliver(ten_members(broadcast)?, &[(7, "a")], name)?;
@@ -171,6 +172,7 @@ fn single_message_reaches_ten_members() -> Checked {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn three_messages_from_one_origin_reach_ten_members() -> Checked {
     let sent = [(4, "a"), (4, "b"), (4, "c")];
     for (name, broadcast) in all_configs() {
@@ -181,6 +183,7 @@ fn three_messages_from_one_origin_reach_ten_members() -> Checked {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn messages_from_three_origins_reach_ten_members() -> Checked {
     let sent = [(2, "a"), (4, "b"), (6, "c")];
     for (name, broadcast) in all_configs() {
@@ -191,6 +194,7 @@ fn messages_from_three_origins_reach_ten_members() -> Checked {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn members_and_joiners_converge_on_same_history() {
     use bruit_sim::BroadcastPreset::{Bimodal, Collected, Pull, PushAck, Relay};
     let (_, text) =
@@ -234,6 +238,7 @@ fn check_late_joiner(name: &str, broadcast: &BroadcastConfig, history: History, 
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn history_setting_decides_whether_joiner_receives_cached_messages() -> Checked {
     for (name, broadcast) in presets() {
         check_late_joiner(name, &broadcast, History::Cached, 20)?;
@@ -244,6 +249,7 @@ fn history_setting_decides_whether_joiner_receives_cached_messages() -> Checked 
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn per_sender_order_is_preserved_under_packet_loss() -> Checked {
     for (name, broadcast) in presets() {
         let config = config_with(BroadcastConfig { order: Order::Origin, ..broadcast });

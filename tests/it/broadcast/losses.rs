@@ -10,6 +10,7 @@ use crate::support::{Checked, link, millis, secs};
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn last_message_of_an_idle_sender_arrives_after_a_partition() -> Checked {
     // The receiver must discover the missing message through anti-entropy: no later message reveals the gap,
     // and members stop announcing the message before the partition heals (rule C3).
@@ -33,6 +34,7 @@ fn last_message_of_an_idle_sender_arrives_after_a_partition() -> Checked {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn message_sent_during_isolation_is_recovered_at_any_cluster_size() -> Checked {
     // Only the sender knows its latest sequence number, so anti-entropy must find a single differing entry
     // (rules B9 and C3). These cluster sizes put that entry among more than eight members in one of the 16
@@ -56,6 +58,7 @@ fn message_sent_during_isolation_is_recovered_at_any_cluster_size() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn last_message_of_a_crashed_sender_arrives_after_a_partition() -> Checked {
     let mut group = BroadcastCluster::of(321, 6, BroadcastConfig::relay())?;
     let partition = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(5)]] })?;
@@ -72,6 +75,7 @@ fn last_message_of_a_crashed_sender_arrives_after_a_partition() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn evicted_last_message_is_reported_as_lost() -> Checked {
     let small = BroadcastConfig {
         cache_bytes_max: 256 << 10,
@@ -101,6 +105,7 @@ fn evicted_last_message_is_reported_as_lost() -> Checked {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn oldest_messages_are_reported_as_lost_when_the_cache_is_too_small() -> Checked {
     for (name, broadcast) in presets() {
         let small = BroadcastConfig {
@@ -148,6 +153,7 @@ fn oldest_messages_are_reported_as_lost_when_the_cache_is_too_small() -> Checked
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn all_messages_are_delivered_at_25_percent_loss() -> Checked {
     for (name, broadcast) in presets() {
         let mut group = BroadcastCluster::of(324, 12, broadcast)?;
@@ -167,6 +173,7 @@ fn all_messages_are_delivered_at_25_percent_loss() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn anti_entropy_on_sequence_numbers_is_enough_to_deliver_messages() -> Checked {
     let marks = BroadcastConfig {
         first: bruit_core::broadcast::FirstPhase::None,
@@ -184,6 +191,7 @@ fn anti_entropy_on_sequence_numbers_is_enough_to_deliver_messages() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn unanswered_requests_do_not_mark_message_lost() -> Checked {
     let short_timeout = BroadcastConfig { lost_after: secs(3), ..BroadcastConfig::relay() };
     let mut group = BroadcastCluster::of(326, 5, short_timeout)?;

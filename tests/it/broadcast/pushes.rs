@@ -34,6 +34,7 @@ fn constant_delay_cluster(members: u32) -> Result<BroadcastCluster, Violation> {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn push_on_a_lossless_network_is_acknowledged_by_a_majority() -> Checked {
     for members in [3, 10, 50] {
         let mut group = constant_delay_cluster(members)?;
@@ -54,6 +55,7 @@ fn push_on_a_lossless_network_is_acknowledged_by_a_majority() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn unacknowledged_push_is_announced_to_more_members() -> Checked {
     let mut group = constant_delay_cluster(20)?;
     group.lan.sim.set_filter(Some(Filter::without(&[Kind::PublishAck])));
@@ -86,6 +88,7 @@ fn unacknowledged_push_is_announced_to_more_members() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn pull_delivers_message_if_all_pushes_are_lost() -> Checked {
     for broadcast in [push_only(), BroadcastConfig::push_ack()] {
         let mut group = BroadcastCluster::of(311, 12, broadcast)?;
@@ -110,6 +113,7 @@ fn pull_delivers_message_if_all_pushes_are_lost() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn duplicated_push_is_processed_only_once() -> Checked {
     let mut group = BroadcastCluster::of(312, 10, push_only())?;
     let duplicating = Link { duplicate_ppm: 1_000_000, ..link() };

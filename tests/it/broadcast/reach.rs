@@ -53,6 +53,7 @@ fn missed_broadcast_is_reported_lost_even_if_one_link_is_broken() -> Checked {
 // Rule C1: exactly-once delivery with bounded memory.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn loss_is_reported_when_round_trip_exceeds_request_timeout() -> Checked {
     for (round_trip_ms, order) in [(100, Order::Arrival), (350, Order::Origin), (450, Order::Arrival)] {
         let config = Config { broadcast: with_small_caches(order), ..Config::wan("test") };
@@ -91,6 +92,7 @@ fn a_full_reorder_buffer_still_accepts_the_next_expected_message() -> Checked {
 // Rule C6: delivery reports identify the members.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn delivery_report_lists_a_member_with_a_failed_disk_as_missing() -> Checked {
     for (name, preset) in presets() {
         let config = config_with(BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..preset });
@@ -124,6 +126,7 @@ fn delivery_report_lists_a_member_with_a_failed_disk_as_missing() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn sender_respects_rate_limit() -> Checked {
     let rate = 1 << 16;
     let broadcast = BroadcastConfig { rate_bytes_max: rate, ..BroadcastConfig::bimodal() };

@@ -18,6 +18,7 @@ pub(super) fn reports(group: &BroadcastCluster, id: MessageId) -> Vec<Reached> {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn delivery_to_a_majority_is_reported_before_delivery_to_all() -> Checked {
     for (name, broadcast) in presets() {
         let mut group = BroadcastCluster::of(380, 9, broadcast)?;
@@ -37,6 +38,7 @@ fn delivery_to_a_majority_is_reported_before_delivery_to_all() -> Checked {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn timed_out_report_lists_missing_members() -> Checked {
     for (name, broadcast) in presets() {
         let mut group = BroadcastCluster::of(381, 5, broadcast)?;
@@ -59,6 +61,7 @@ fn timed_out_report_lists_missing_members() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn delivery_report_covers_only_the_members_present_at_send_time() -> Checked {
     let mut group = BroadcastCluster::of(382, 5, BroadcastConfig::relay())?;
     group.lan.sim.crash(Index(4))?;
@@ -72,6 +75,7 @@ fn delivery_report_covers_only_the_members_present_at_send_time() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn minority_side_does_not_report_delivery_to_a_majority() -> Checked {
     let mut group = BroadcastCluster::of(383, 5, BroadcastConfig::relay())?;
     group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(0), Index(1)]] })?;
@@ -94,6 +98,7 @@ fn single_member_cluster_reports_full_delivery() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn report_completes_after_lost_acks() -> Checked {
     let mut group = BroadcastCluster::of(385, 6, BroadcastConfig::relay())?;
     group.lan.sim.set_filter(Some(Filter::without(&[Kind::PublishAck])));
@@ -109,6 +114,7 @@ fn report_completes_after_lost_acks() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn concurrent_reports_are_limited() -> Checked {
     let mut group = BroadcastCluster::configured(386, 2, &config_with(BroadcastConfig::relay()))?;
     group.lan.sim.partition(&Partition::Isolate { nodes: vec![Index(0)] })?;

@@ -10,6 +10,7 @@ use crate::support::{Checked, ROUND_TRIP, link, millis, secs};
 // Rule E16: a released lease ends promptly.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn resigning_leader_hands_over_within_three_round_trips() -> Checked {
     for seed in 0..120 {
         let (mut lan, leader) = elected_cluster(seed, 5, &config(ElectionMode::Lease))?;
@@ -36,6 +37,7 @@ fn leader_hands_over_its_lease_when_it_leaves() -> Checked {
 // Rule E16: a released lease ends promptly.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn late_duplicate_of_a_lease_release_does_not_unseat_the_new_leader() -> Checked {
     for seed in 0..20 {
         let (mut lan, leader) = elected_cluster(seed, 5, &config(ElectionMode::Lease))?;

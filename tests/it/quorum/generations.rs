@@ -109,6 +109,7 @@ fn check_foreign_disk_behind_partition(seed: u64, group: Range<u32>, lasts: Dura
 // Rule E17: a stale disk cannot change a running cluster.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn foreign_keys_stay_withheld_after_a_long_isolation() -> Checked {
     let lasts = config().quorum.timeout + secs(10);
     (770..780).try_for_each(|seed| check_foreign_disk_behind_partition(seed, 4..5, lasts))
@@ -117,6 +118,7 @@ fn foreign_keys_stay_withheld_after_a_long_isolation() -> Checked {
 // Rule E17: a stale disk cannot change a running cluster.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn foreign_keys_stay_withheld_from_a_member_without_a_roster() -> Checked {
     (780..790).try_for_each(|seed| check_foreign_disk_behind_partition(seed, 3..5, secs(10)))
 }
@@ -294,6 +296,7 @@ fn forced_roster_wins_over_restored_roster() -> Checked {
 // Rule E17: a stale disk cannot change a running cluster.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn two_clusters_have_a_single_leader_after_they_merge() -> Checked {
     let mut config = config();
     config.election.mode = ElectionMode::Lease;
@@ -371,6 +374,7 @@ fn upgrade_from_legacy_members_keeps_roster_and_maps() -> Checked {
 // Rule E17: a stale disk cannot change a running cluster.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn mixed_version_cluster_elects_one_leader() -> Checked {
     let mut config = config();
     config.election.mode = ElectionMode::Lease;

@@ -51,6 +51,7 @@ fn roster_spreads_after_its_author_crashes() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn long_partition_heals_through_roster_addresses() -> Checked {
     let mut config = config();
     config.membership.forget_after = secs(600);
@@ -73,6 +74,7 @@ fn long_partition_heals_through_roster_addresses() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn an_unlisted_member_stays_hidden_when_it_rejoins_after_being_forgotten() -> Checked {
     let mut config = config();
     config.membership.forget_after = secs(300);
@@ -113,6 +115,7 @@ fn toggle_zone(seed: u64, wait: Duration) -> Checked {
 // Rule E15: the nodes of an inactive domain rejoin when it is reactivated.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn zone_can_be_reactivated_at_any_stage_of_deactivation() -> Checked {
     for step in 0..40 {
         toggle_zone(630 + step, millis(100 * step))?;
@@ -148,6 +151,7 @@ fn a_rejoin_in_an_inactive_zone_takes_effect_on_reactivation() -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn joiner_on_minority_side_has_no_quorum() -> Checked {
     for seed in 670..674 {
         let mut lan = Lan::of_voters(seed, 5)?;
@@ -228,6 +232,7 @@ fn restart(lan: &mut Lan, nodes: &[u32]) -> Checked {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_zone_can_be_reactivated_after_its_members_were_forgotten() -> Checked {
     let mut without_addrs = zones();
     for seat in without_addrs.nodes.values_mut() {

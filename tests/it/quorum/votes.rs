@@ -36,6 +36,7 @@ fn has_leader_after_crash(lan: &mut Lan, others: &[u32]) -> Result<bool, Violati
 // Rule E18: only a permanent leave removes a vote.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn voter_that_leaves_permanently_loses_its_vote() -> Checked {
     for (seed, waits) in (740..).zip([true, false]) {
         let (mut lan, leaver, others) = four_voters(seed)?;

@@ -33,6 +33,7 @@ fn stderr_of(test: &str) -> String {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_failure_names_missing_voters() {
     let service = async |_| -> Outcome {
         let _bruit = Builder::from_env()?.voters(["a", "b", "c"]).connect().await?;
@@ -51,6 +52,7 @@ fn a_socket_of_the_operating_system_is_explained() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_failure_shows_owners_and_warnings_and_admits_that_it_was_not_shrunk() {
     let service = async |_| -> Outcome {
         let bruit = Builder::from_env()?.connect().await?;
@@ -105,6 +107,7 @@ fn service_with_mistakes() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_passing_test_reports_failed_hand_overs_threads_and_its_budget() {
     let text = stderr_of("service_with_mistakes");
     for expected in ["failed hand-over", "`spawn_blocking`", "allowed 1 of 1000 seeds"] {
@@ -114,6 +117,7 @@ fn a_passing_test_reports_failed_hand_overs_threads_and_its_budget() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_service_whose_property_flaps_fails() {
     async fn count_half_seconds(_: Host, count: Arc<AtomicU64>) {
         loop {
@@ -132,6 +136,7 @@ fn a_service_whose_property_flaps_fails() {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn an_idle_service_passes_with_and_without_voters() {
     async fn idle(host: Host, (): ()) -> Outcome {
         let bruit = Builder::from_env()?.connect().await?;

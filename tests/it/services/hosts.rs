@@ -59,6 +59,7 @@ fn link_delay_postpones_the_first_contact() {
 
 #[test]
 #[ignore = "deep"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn aged_service_outlives_many_hosts() {
     let service = |host: Host, ()| async move {
         let _bruit = start(&host).await;
@@ -167,6 +168,7 @@ fn a_write_before_a_graceful_stop_is_restored_at_the_next_boot() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_crash_runs_no_destructor() {
     struct Guard(Arc<AtomicU64>);
     impl Drop for Guard {
@@ -186,6 +188,7 @@ fn a_crash_runs_no_destructor() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn deployment_faults_are_injected_after_the_warm_up() {
     let service = |host: Host, ()| async move {
         host.shutdown().await;
@@ -204,6 +207,7 @@ fn deployment_faults_are_injected_after_the_warm_up() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn a_fault_can_target_the_leader_of_a_simulated_service() {
     // A fault aimed at the leader falls back to n1 if the simulator finds no leader. To tell the two cases
     // apart, n1 starts last and so does not lead. The delay also makes each node start later than its
@@ -231,6 +235,7 @@ fn a_fault_can_target_the_leader_of_a_simulated_service() {
 
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn work_done_before_the_faults_end_does_not_count_as_progress() {
     let service = |host: Host, ()| async move {
         host.note("worked once");

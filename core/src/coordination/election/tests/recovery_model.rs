@@ -3,9 +3,12 @@
 //! The model of lease changes runs the real waits. The others are abstract, because their rules concern disks, files
 //! and kernels. Each must be safe as specified, and unsafe with any one of its flaws.
 
+#[cfg(any(clippy, not(debug_assertions)))]
 mod lease_change;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod successor;
 mod uptime;
+#[cfg(any(clippy, not(debug_assertions)))]
 mod voters;
 
 use core::fmt::Debug;
