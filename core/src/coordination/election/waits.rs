@@ -341,6 +341,7 @@ impl Waits {
 }
 
 #[cfg(test)]
+#[cfg(any(clippy, not(debug_assertions)))]
 impl Waits {
     /// Moves all times back by `by`, so that a model's clock can stand still.
     pub(super) fn rewind(&mut self, by: Duration, now: Time) {
