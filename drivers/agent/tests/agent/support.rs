@@ -42,6 +42,13 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     });
     let mut command = Command::new(program);
     command.process_group(GUARD.id().try_into().expect("a valid process id"));
+
+    // An agent would take these variables for options, or warn about them.
+    for (name, _) in std::env::vars_os() {
+        if name.as_encoded_bytes().starts_with(b"BRUIT_") {
+            command.env_remove(name);
+        }
+    }
     command
 }
 
