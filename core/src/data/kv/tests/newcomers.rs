@@ -88,6 +88,25 @@ fn lan_with_newcomer() -> Lan {
     lan
 }
 
+// Rule D12.
+#[test]
+fn newcomers_do_not_all_fetch_the_keys_from_their_seed() {
+    let mut lan = lan(4);
+    lan.kv(1, [Write::put("limit", "chosen")]);
+    lan.run(3_000);
+
+    let served_by_seed = |lan: &Lan| lan.nodes[&1].stats().kv_served;
+    let before = served_by_seed(&lan);
+    for id in 5..11 {
+        lan.start(boot(id, SECOND), &config());
+        lan.run(1_000);
+    }
+
+    assert!(lan.all_have("limit", Some("chosen")));
+    let served = served_by_seed(&lan) - before;
+    assert!(served < 6, "the seed has sent {served} responses to 6 newcomers");
+}
+
 fn has_timed_out(lan: &Lan) -> bool {
     lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::KvSyncTimedOut { .. }))
 }
