@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
-"""Upgrades and downgrades the hosts of a schedule one by one, under the load of rolling.py.
+"""Upgrades and downgrades the hosts of a schedule one by one, under the load and the shards of rolling.py.
 
 Usage: schedule.py OLD_BINARY NEW_BINARY
+
+Each binary must be in its build directory, because the shard workers link the libraries there.
 """
 
 import subprocess
@@ -11,7 +13,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from agents import ENV, TIMEOUT, Agent, cluster, until
-from rolling import EXIT_OVERLAP, Load
+from rolling import EXIT_OVERLAP, Load, Workers, check
 
 # Seconds. A handover takes less, so no run may be skipped.
 PERIOD = 5
@@ -74,13 +76,17 @@ def main() -> None:
 
     old, new = (Path(argument).resolve(strict=True) for argument in sys.argv[1:])
     with cluster(old) as agents, ExitStack() as stack:
+        workers = Workers(agents[0].directory, [old.parent, new.parent])
+        stack.callback(workers.kill)
         schedulers = Schedulers(agents[0].directory)
         stack.callback(schedulers.kill)
         for agent in agents:
+            workers.restart(agent)
             schedulers.restart(agent)
+
         load = Load(agents)
         stack.callback(load.stopped.set)
-        load.check()
+        check("all old", load, workers)
         schedulers.check()
 
         for verb, binary in [("upgraded", new), ("downgraded", old)]:
@@ -89,8 +95,8 @@ def main() -> None:
                 schedulers.check()
 
                 schedulers.restart(agent)
-                load.check()
-                print(f"{agent.name} {verb}: {schedulers.check()}, {load.summary()}, no loss or overlap")
+                workers.restart(agent)
+                check(f"{agent.name} {verb}, {schedulers.check()}", load, workers)
 
 
 if __name__ == "__main__":
