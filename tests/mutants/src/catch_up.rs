@@ -123,9 +123,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "the-log-is-evicted-during-a-snapshot",
         checks: &["I6"],
         patches: &[(
-            "core/src/coordination/registers/env.rs",
-            "tail_bytes_max: 9 << 19,",
-            "tail_bytes_max: 1 << 20,",
+            "core/src/coordination/registers/replica.rs",
+            "self.table.snapshot_bytes().clamp(limits.tail_bytes, limits.tail_bytes_max)",
+            "limits.tail_bytes",
         )],
         by: By::Scenario("catch_up::voter_catches_up_after_a_snapshot"),
     },

@@ -101,5 +101,8 @@ fn enclosing_function(text: &str, offset: usize) -> Option<(usize, Range<usize>)
     let indentation = &signature[..signature.len() - signature.trim_start().len()];
     let open = start + signature.len() + 1;
     let body = open..open + text[open..].find(&format!("\n{indentation}}}"))? + 1;
-    (!signature.contains("-> impl") && body.contains(&offset)).then_some((start, body))
+
+    // After a trait's method without a body, the next block belongs to another item.
+    let has_body = !signature.contains(";\n");
+    (has_body && !signature.contains("-> impl") && body.contains(&offset)).then_some((start, body))
 }
