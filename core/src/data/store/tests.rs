@@ -588,7 +588,15 @@ fn write_crosses_healed_partition_within_three_seconds() {
     while !has_healed(&lan) {
         lan.run(100);
     }
+
     lan.run(3_000);
+    assert_eq!(lan.all(2, "k"), std::vec![some("v"); 24]);
+    assert!(lan.nodes.values().all(|node| node.roots()[1..] == lan.nodes[&2].roots()[1..]));
+
+    // The rule does not cover the member table. That is reconciled only when probes show a lasting
+    // difference, and the partition has slowed down the probes.
+    let settings = config().membership;
+    lan.run(u64::try_from(settings.probe_interval.as_millis()).unwrap() * u64::from(settings.health_max));
     assert!(lan.has_converged());
 }
 
