@@ -596,7 +596,8 @@ fn write_crosses_healed_partition_within_three_seconds() {
     // The rule does not cover the member table. That is reconciled only when probes show a lasting
     // difference, and the partition has slowed down the probes.
     let settings = config().membership;
-    lan.run(u64::try_from(settings.probe_interval.as_millis()).unwrap() * u64::from(settings.health_max));
+    let slowest_probe_interval = settings.probe_interval * u32::from(settings.health_max);
+    lan.run(u64::try_from(slowest_probe_interval.as_millis()).expect("a probe interval fits into 64 bits"));
     assert!(lan.has_converged());
 }
 
