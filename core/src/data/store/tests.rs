@@ -593,11 +593,10 @@ fn write_crosses_healed_partition_within_three_seconds() {
     assert_eq!(lan.all(2, "k"), std::vec![some("v"); 24]);
     assert!(lan.nodes.values().all(|node| node.roots()[1..] == lan.nodes[&2].roots()[1..]));
 
-    // The rule does not cover the member table. That is reconciled only when probes show a lasting
-    // difference, and the partition has slowed down the probes.
-    let settings = config().membership;
-    let slowest_probe_interval = settings.probe_interval * u32::from(settings.health_max);
-    lan.run(u64::try_from(slowest_probe_interval.as_millis()).expect("a probe interval fits into 64 bits"));
+    // The member table waits for a lasting difference (rule B9). If two members have missed the same
+    // gossip, their equal root hashes restart that wait.
+    let wait = lan.nodes[&2].subsystems().membership.peers().spread_time(&config());
+    lan.run(u64::try_from(wait.as_millis()).expect("the wait fits into 64 bits"));
     assert!(lan.has_converged());
 }
 
