@@ -3,7 +3,29 @@
 use core::ops::Range;
 
 use crate::random::Random;
-use crate::topology::{Bottleneck, Discipline, Place, SENDER, Topology};
+use crate::topology::{Discipline, Noise};
+
+/// The capacity of one direction of a link.
+#[derive(Clone, Copy)]
+pub(crate) struct Limit {
+    pub(crate) rate: f64,
+    pub(crate) discipline: Discipline,
+}
+
+/// The fixed properties of a network.
+pub(crate) trait Layout {
+    fn members(&self) -> usize;
+
+    /// Returns the limited link on which a datagram leaves its sender, with the index of that link. A member's own
+    /// uplink has the member's index. Shared uplinks follow those, and are at most as many.
+    fn uplink(&self, from: usize, to: usize) -> Option<(usize, Limit)>;
+
+    fn downlink(&self, member: usize) -> Option<Limit>;
+
+    fn round_trip(&self, one: usize, other: usize, has_changed_route: bool) -> f64;
+
+    fn noise(&self, from: usize, to: usize) -> Noise;
+}
 
 /// One direction of a member's link.
 #[derive(Clone, Copy, Default)]
@@ -12,13 +34,15 @@ pub(crate) struct Link {
     idle_at: f64,
     pub(crate) offered_bytes: f64,
     pub(crate) dropped_bytes: f64,
+    /// The time that the admitted datagrams have taken at the link's rate.
+    pub(crate) busy_time: f64,
 }
 
 impl Link {
     /// Returns when a datagram has passed the link, or `None` if the link drops it.
-    fn pass(&mut self, bottleneck: Bottleneck, bytes: f64, now: f64) -> Option<f64> {
-        let idle_at = self.idle_at.max(now) + bytes / bottleneck.rate;
-        let (is_admitted, passed_at) = match bottleneck.discipline {
+    fn pass(&mut self, limit: Limit, bytes: f64, now: f64) -> Option<f64> {
+        let idle_at = self.idle_at.max(now) + bytes / limit.rate;
+        let (is_admitted, passed_at) = match limit.discipline {
             Discipline::Queue(length) => (self.idle_at <= now + length, idle_at),
             Discipline::Policer(bucket) => (idle_at <= now + bucket, now),
         };
@@ -26,6 +50,7 @@ impl Link {
         self.offered_bytes += bytes;
         if is_admitted {
             self.idle_at = idle_at;
+            self.busy_time += bytes / limit.rate;
         } else {
             self.dropped_bytes += bytes;
         }
@@ -38,10 +63,11 @@ impl Link {
 struct Path {
     is_in_burst: bool,
     last_arrival: f64,
+    sent_bytes: f64,
 }
 
 pub(crate) struct Links<'a> {
-    topology: &'a Topology,
+    layout: &'a dyn Layout,
     random: Random,
     pub(crate) uplinks: Vec<Link>,
     pub(crate) downlinks: Vec<Link>,
@@ -51,40 +77,37 @@ pub(crate) struct Links<'a> {
     pub(crate) has_changed_route: bool,
     /// When the last member's link drops everything.
     pub(crate) outage: Range<f64>,
+    /// The members that a partition separates from the others.
+    pub(crate) minority: Vec<usize>,
 }
 
 impl<'a> Links<'a> {
-    pub(crate) fn new(topology: &'a Topology, seed: u64) -> Self {
-        let members = topology.members();
+    pub(crate) fn new(layout: &'a dyn Layout, seed: u64) -> Self {
+        let members = layout.members();
         Self {
-            topology,
+            layout,
             random: Random::new(!seed),
-            uplinks: vec![Link::default(); members],
+            uplinks: vec![Link::default(); members * 2],
             downlinks: vec![Link::default(); members],
             paths: vec![Path::default(); members * members],
             is_limited: false,
             has_changed_route: false,
             outage: 0.0..0.0,
+            minority: Vec::new(),
         }
     }
 
-    fn bottleneck_of(&self, member: usize) -> Option<Bottleneck> {
-        let has_member = |bottleneck: &Bottleneck| match bottleneck.place {
-            Place::Sender => member == SENDER,
-            Place::LastMember => member == self.topology.last(),
-            Place::AllMembers => true,
-        };
-        self.topology.bottleneck.filter(has_member).filter(|_| self.is_limited)
+    const fn last(&self) -> usize {
+        self.downlinks.len() - 1
     }
 
-    fn uplink_of(&self, member: usize) -> Option<Bottleneck> {
-        let bottleneck = self.bottleneck_of(member)?;
-        let rate = self.topology.uplink_rate.filter(|_| member == self.topology.last());
-        Some(Bottleneck { rate: rate.unwrap_or(bottleneck.rate), ..bottleneck })
+    /// Returns the bytes from one member that have reached another member's link.
+    pub(crate) fn bytes_between(&self, from: usize, to: usize) -> f64 {
+        self.paths[from * self.downlinks.len() + to].sent_bytes
     }
 
     fn is_down(&self, member: usize, now: f64) -> bool {
-        self.outage.contains(&now) && member == self.topology.last()
+        self.outage.contains(&now) && member == self.last()
     }
 
     /// Returns when a datagram reaches the receiver's link, or `None` if it is lost before.
@@ -93,15 +116,18 @@ impl<'a> Links<'a> {
             return None;
         }
 
-        let departure = match self.uplink_of(from) {
-            Some(bottleneck) => self.uplinks[from].pass(bottleneck, bytes, now)?,
+        let departure = match self.layout.uplink(from, to).filter(|_| self.is_limited) {
+            Some((index, limit)) => self.uplinks[index].pass(limit, bytes, now)?,
             None => now,
         };
-        let mut arrival = departure + self.topology.round_trip(from, to, self.has_changed_route) / 2.0;
+        if self.minority.contains(&from) != self.minority.contains(&to) {
+            return None;
+        }
+        let mut arrival = departure + self.layout.round_trip(from, to, self.has_changed_route) / 2.0;
 
-        let noise = self.topology.noise;
-        let path = &mut self.paths[from * self.topology.members() + to];
-        let is_noisy = noise.is_everywhere || [from, to].contains(&self.topology.last());
+        let noise = self.layout.noise(from, to);
+        let is_noisy = noise.is_everywhere || [from, to].contains(&self.last());
+        let path = &mut self.paths[from * self.downlinks.len() + to];
         if is_noisy {
             // The Gilbert model: bursts have a geometric length, and together make up the loss rate.
             let start = noise.loss / (1.0 - noise.loss) / noise.burst;
@@ -117,6 +143,7 @@ impl<'a> Links<'a> {
             arrival = arrival.max(path.last_arrival);
         }
         path.last_arrival = arrival;
+        path.sent_bytes += bytes;
         Some(arrival)
     }
 
@@ -126,8 +153,8 @@ impl<'a> Links<'a> {
             return None;
         }
 
-        match self.bottleneck_of(to) {
-            Some(bottleneck) => self.downlinks[to].pass(bottleneck, bytes, now),
+        match self.layout.downlink(to).filter(|_| self.is_limited) {
+            Some(limit) => self.downlinks[to].pass(limit, bytes, now),
             None => Some(now),
         }
     }

@@ -4,7 +4,8 @@
 //! prints the goodput, the delay and the wasted bytes, relative to what the links allow. It needs only the
 //! public API of `bruit-core`, so it also builds against earlier releases.
 //!
-//! The loads in [`catch_up`] test instead that members catch up at real sizes.
+//! The loads in [`catch_up`] test instead that members catch up at real sizes, and [`situations`] that the service
+//! returns after an event.
 
 mod catch_up;
 mod cluster;
@@ -12,71 +13,69 @@ mod links;
 mod network;
 mod random;
 mod run;
+mod situations;
 mod topology;
 mod verdict;
 
 use core::ops::Range;
 use std::process::ExitCode;
 
+use clap::Parser;
+use clap::builder::PossibleValuesParser;
+
 use network::{Network, Size};
 use verdict::{STARVED_BELOW, Verdict};
-
-const USAGE: &str = "\
-Usage: networks FIRST..END [--light] [--all] [--catch-up LOAD,...] [--strict] [--member-seed N]
-
-Runs the networks of the seeds from FIRST up to, but excluding, END. Fails if more than 5 % of them miss a
-target, or if one collapses.
-
-  --light              generate only small networks with light loads, for an unoptimised build
-  --all                print every network, instead of the misses and the worst ones
-  --catch-up LOAD,...  run these loads of real sizes instead, and fail at any miss. The loads are deletes,
-                       joiners, stream, kv, maps, registers and locks, or all
-  --strict             with --catch-up, also fail if a network is below a target
-  --member-seed N      keep each network, but give its members and links other random numbers";
 
 /// The number of networks in each list of worst results.
 const WORST_COUNT: usize = 3;
 
+/// Runs generated networks. Fails if more than 5 % of them miss a target, or if one collapses.
+#[derive(Parser)]
+#[command(name = "networks", args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    options: Option<Options>,
+}
+
+#[derive(clap::Subcommand)]
+enum Command {
+    /// Test whether the service returns after an ordinary event
+    Situations(situations::Options),
+    #[command(hide = true)]
+    SituationWorker,
+}
+
+#[derive(clap::Args)]
 struct Options {
+    /// The seeds from FIRST up to, but excluding, END
+    #[arg(value_name = "FIRST..END", value_parser = parse_seeds)]
     seeds: Range<u64>,
-    size: Size,
+    /// Generate only small networks with light loads, for an unoptimised build
+    #[arg(long = "light")]
+    is_light: bool,
+    /// Print every network, instead of the misses and the worst ones
+    #[arg(long = "all")]
     prints_all: bool,
-    catch_up: Vec<(&'static str, catch_up::Load)>,
+    /// Run these loads of real sizes instead, and fail at any miss
+    #[arg(long, value_name = "LOAD", value_delimiter = ',', value_parser = load_names())]
+    catch_up: Vec<String>,
+    /// With --catch-up, also fail if a network is below a target
+    #[arg(long = "strict")]
     is_strict: bool,
+    /// Keep each network, but give its members and links other random numbers
+    #[arg(long, value_name = "N", default_value_t = 0)]
     member_seed: u64,
 }
 
-fn parse(mut arguments: impl Iterator<Item = String>) -> Option<Options> {
-    let range = arguments.next()?;
-    let (first, end) = range.split_once("..")?;
-    let seeds = first.parse().ok()?..end.parse().ok()?;
-
-    let mut options = Options {
-        seeds,
-        size: Size::Full,
-        prints_all: false,
-        catch_up: Vec::new(),
-        is_strict: false,
-        member_seed: 0,
-    };
-    while let Some(argument) = arguments.next() {
-        match argument.as_str() {
-            "--light" => options.size = Size::Light,
-            "--all" => options.prints_all = true,
-            "--catch-up" => options.catch_up = parse_loads(&arguments.next()?)?,
-            "--strict" => options.is_strict = true,
-            "--member-seed" => options.member_seed = arguments.next()?.parse().ok()?,
-            _ => return None,
-        }
-    }
-    (!options.seeds.is_empty()).then_some(options)
+fn parse_seeds(text: &str) -> Result<Range<u64>, &'static str> {
+    let seeds = text.split_once("..").and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?));
+    seeds.filter(|seeds| !seeds.is_empty()).ok_or("expected a range that is not empty, such as 0..300")
 }
 
-fn parse_loads(names: &str) -> Option<Vec<(&'static str, catch_up::Load)>> {
-    if names == "all" {
-        return Some(catch_up::LOADS.to_vec());
-    }
-    names.split(',').map(|name| catch_up::LOADS.into_iter().find(|(known, _)| *known == name)).collect()
+fn load_names() -> PossibleValuesParser {
+    PossibleValuesParser::new(catch_up::LOADS.map(|(name, _)| name).into_iter().chain(["all"]))
 }
 
 impl Options {
@@ -87,19 +86,29 @@ impl Options {
 }
 
 fn main() -> ExitCode {
-    let Some(options) = parse(std::env::args().skip(1)) else {
-        eprintln!("{USAGE}");
-        return ExitCode::from(2);
+    let Arguments { command, options } = Arguments::parse();
+    let result = match (command, options) {
+        (Some(Command::Situations(options)), _) => situations::run(&options),
+        (Some(Command::SituationWorker), _) => situations::serve().map(|()| ExitCode::SUCCESS),
+        (None, Some(options)) if options.catch_up.is_empty() => Ok(measure_goodput(&options)),
+        (None, Some(options)) => Ok(test_catch_up(&options)),
+        (None, None) => unreachable!("the seeds are required without a subcommand"),
     };
 
-    if options.catch_up.is_empty() { measure_goodput(&options) } else { test_catch_up(&options) }
+    result.unwrap_or_else(|error| {
+        eprintln!("error: {error}");
+        ExitCode::from(2)
+    })
 }
 
 fn test_catch_up(options: &Options) -> ExitCode {
+    let mut loads = catch_up::LOADS.to_vec();
+    loads.retain(|(name, _)| options.catch_up.iter().any(|chosen| chosen == name || chosen == "all"));
+
     let mut missed = 0;
     let mut below_target = 0;
     for seed in options.seeds.clone() {
-        for (name, run) in &options.catch_up {
+        for (name, run) in &loads {
             let outcome = run(seed, options.member_seed(seed));
             if options.prints_all || !outcome.misses.is_empty() || !outcome.shortfalls.is_empty() {
                 println!("{seed:>6}  {name:9}  {outcome}");
@@ -109,15 +118,16 @@ fn test_catch_up(options: &Options) -> ExitCode {
         }
     }
 
-    let count = options.seeds.clone().count() * options.catch_up.len();
+    let count = options.seeds.clone().count() * loads.len();
     println!("\n{count} networks: {missed} missed a condition, {below_target} are below a target");
     ExitCode::from(u8::from(missed > 0 || options.is_strict && below_target > 0))
 }
 
 fn measure_goodput(options: &Options) -> ExitCode {
+    let size = if options.is_light { Size::Light } else { Size::Full };
     let mut verdicts = Vec::new();
     for seed in options.seeds.clone() {
-        let network = Network::generate(seed, options.size);
+        let network = Network::generate(seed, size);
         let verdict = Verdict::new(&network, &run::run(&network, options.member_seed(seed)));
         if options.prints_all || !verdict.misses.is_empty() {
             println!("{verdict}");

@@ -118,14 +118,14 @@ impl<'a> Run<'a> {
         let start = if *load == Load::Join { LOAD_START - LOAD_TIME - 5.0 } else { LOAD_START };
         let numbers = (0..).step_by(load.messages());
         for offset in numbers.map(|number| f64::from(number) / offered).take_while(|at| *at < LOAD_TIME) {
-            self.cluster.schedule_submission(start + offset, SENDER);
+            self.cluster.set_timer(start + offset, SENDER, ());
         }
     }
 
     fn run_until(&mut self, end: f64) {
         while let Some((member, output)) = self.cluster.next(end) {
             match output {
-                Output::Submission => match self.cluster.command(member, self.next_message()) {
+                Output::Timer(()) => match self.cluster.command(member, self.next_message()) {
                     Ok(_) => self.record.accepted += self.network.load.messages(),
                     Err(_) => self.count_refusal(),
                 },

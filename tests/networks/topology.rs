@@ -3,6 +3,9 @@
 use core::fmt;
 use core::ops::Range;
 
+use serde::{Deserialize, Serialize};
+
+use crate::links::{Layout, Limit};
 use crate::random::Random;
 
 /// The member that submits the load.
@@ -22,7 +25,7 @@ pub(crate) enum Place {
     AllMembers,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Discipline {
     /// A drop-tail queue that holds this many seconds of data.
     Queue(f64),
@@ -141,6 +144,36 @@ impl Topology {
 
     pub(crate) fn longest_round_trip(&self) -> f64 {
         (1..self.members()).map(|member| self.slowest_round_trip(member)).fold(0.0, f64::max)
+    }
+}
+
+impl Layout for Topology {
+    fn members(&self) -> usize {
+        self.members()
+    }
+
+    fn uplink(&self, from: usize, _: usize) -> Option<(usize, Limit)> {
+        let limit = self.downlink(from)?;
+        let rate = self.uplink_rate.filter(|_| from == self.last()).unwrap_or(limit.rate);
+        Some((from, Limit { rate, ..limit }))
+    }
+
+    fn downlink(&self, member: usize) -> Option<Limit> {
+        let Bottleneck { place, rate, discipline } = self.bottleneck?;
+        let is_limited = match place {
+            Place::Sender => member == SENDER,
+            Place::LastMember => member == self.last(),
+            Place::AllMembers => true,
+        };
+        is_limited.then_some(Limit { rate, discipline })
+    }
+
+    fn round_trip(&self, one: usize, other: usize, has_changed_route: bool) -> f64 {
+        self.round_trip(one, other, has_changed_route)
+    }
+
+    fn noise(&self, _: usize, _: usize) -> Noise {
+        self.noise
     }
 }
 

@@ -134,7 +134,7 @@ pub(super) fn run(network_seed: u64, seed: u64) -> Outcome {
     config.broadcast.cache_bytes_max = stream.cache_bytes as u32;
     let mut cluster = form_cluster(&topology, members, config, seed);
     cluster.links.is_limited = true;
-    cluster.schedule_submission(cluster.now(), SENDER);
+    cluster.set_timer(cluster.now(), SENDER, ());
 
     let fates = vec![Vec::new(); members];
     let mut run = Run { cluster, stream: &stream, sent_at: Vec::new(), rejected: 0, fates, anomalies: 0 };
@@ -227,7 +227,7 @@ impl Run<'_> {
         let end = self.cluster.now() + duration;
         while let Some((member, output)) = self.cluster.next(end) {
             match output {
-                Output::Submission => self.submit(),
+                Output::Timer(()) => self.submit(),
                 Output::Notice(Notice::Delivered { id, .. }) => {
                     let delay = self.cluster.now() - self.sent_at[index_of(id.seq)];
                     self.record(member, index_of(id.seq), Fate::DeliveredAfter(delay));
@@ -244,7 +244,7 @@ impl Run<'_> {
 
     fn submit(&mut self) {
         let now = self.cluster.now();
-        self.cluster.schedule_submission(now + 1.0 / self.stream.per_second, SENDER);
+        self.cluster.set_timer(now + 1.0 / self.stream.per_second, SENDER, ());
 
         let message = Broadcast::new("", vec![0; self.stream.payload_bytes as usize]);
         let Ok(Answer::Sent(_)) = self.cluster.command(SENDER, Command::Broadcast(message)) else {

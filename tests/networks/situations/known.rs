@@ -1,0 +1,10 @@
+//! The situations that do not recover, for a cause that is understood and that the manual states.
+//!
+//! A seed may join this list only with its diagnosis. Add the situation to `saved.jsonl` too.
+
+/// Each cause with its seeds.
+const KNOWN_FAILURES: &[(&str, &[u64])] = &[];
+
+pub(super) fn cause_of(seed: u64) -> Option<&'static str> {
+    KNOWN_FAILURES.iter().find(|(_, seeds)| seeds.contains(&seed)).map(|(cause, _)| *cause)
+}
