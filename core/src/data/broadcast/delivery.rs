@@ -13,7 +13,9 @@ use crate::base::limits::FRAGMENT_BYTES;
 use crate::membership::swim::Peers;
 use crate::transport::context::{Ctx, Signal};
 use crate::transport::reconcile::Peer;
-use crate::wire::{Accused, AckCount, Content, ForwardTask, Fragment, Item, Payload, Progress, Publish, Run};
+use crate::wire::{
+    Accused, AckCount, Content, ForwardTask, Fragment, Item, Payload, Progress, Publish, Run, StoreWrite,
+};
 
 /// The fan-out for forwarding a pushed message if this node is not configured for `FirstPhase::Push`.
 const PUSH_FAN_OUT: u8 = 3;
@@ -185,10 +187,7 @@ impl Broadcast {
                 let (parts, bcx) = &mut self.parts(peers, cx);
                 match id {
                     Payload::Broadcast(id) => parts.repair.on_received(id, from.id, bcx),
-                    Payload::StoreWrite(_) => {
-                        self.arrived
-                            .push_back((Arrival { from: from.id, is_response: is_response(task) }, handle));
-                    }
+                    Payload::StoreWrite(id) => self.on_store_payload(received, id, handle, peers, cx),
                 }
 
                 self.run_forward_task(from, id, task, Some(handle), peers, cx);
@@ -205,6 +204,24 @@ impl Broadcast {
                 self.reject(from.id, task, cx);
             }
         }
+    }
+
+    /// Queues a new store payload for the store.
+    fn on_store_payload(
+        &mut self,
+        &Received { from, task, .. }: &Received<'_>,
+        id: StoreWrite,
+        handle: Handle,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        // A verdict may have brought the owner's epoch without its record. The map is not current until that
+        // arrives, and gossip can miss this member (rule D17).
+        if !peers.accepts_broadcasts_from(id.owner, id.epoch) {
+            self.unknown_origins.request_record(id.owner, from, peers, cx);
+        }
+
+        self.arrived.push_back((Arrival { from: from.id, is_response: is_response(task) }, handle));
     }
 
     /// Declines a relay request, because the message cannot be accepted now.
