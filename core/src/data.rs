@@ -5,6 +5,7 @@ pub mod broadcast;
 #[doc(alias("eventually consistent", "last write wins", "anti-entropy", "TTL"))]
 pub mod kv;
 pub(crate) mod query;
+mod source_trials;
 pub(crate) mod startup;
 #[doc(alias("member map", "eventually consistent"))]
 pub mod store;

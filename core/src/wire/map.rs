@@ -66,6 +66,12 @@ impl<'a> Frontiers<'a> {
 }
 
 impl MapVersion {
+    /// Returns the response with which a member declines the handover of a map (rule D15). No replica has this
+    /// value, because an empty map has the fingerprint 0.
+    pub(crate) const fn declined(owner: NodeId) -> Self {
+        Self { owner, epoch: 0, version: 0, sum: 1 }
+    }
+
     /// Appends the encoded map version to `out`.
     pub fn put(&self, out: &mut Vec<u8>) {
         for field in [self.owner.0, self.epoch, self.version, self.sum] {

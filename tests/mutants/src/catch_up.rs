@@ -104,8 +104,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["D3"],
         patches: &[(
             "core/src/data/store/pulls.rs",
-            "missing.patient_until = cx.now + PATIENCE;",
-            "missing.patient_until = Time::ZERO;",
+            "self.patient_until = cx.now + PATIENCE;",
+            "self.patient_until = Time::ZERO;",
         )],
         by: By::Scenario("catch_up::many_maps_cross_a_thin_link_once"),
     },

@@ -11,13 +11,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "what-is-only-late-is-asked-for-at-once",
         checks: &["D3"],
-        patches: &[(PULLS, "lateness.min(LATENESS_MAX) * 2", "lateness.min(LATENESS_MAX) * 0")],
+        patches: &[(PULLS, ".min(LATENESS_MAX) * 2", ".min(LATENESS_MAX) * 0")],
         by: By::Scenario("store::replicas_catch_up_after_write_overload"),
     },
     Mutant {
         name: "each-question-waits-as-in-the-worst-overload",
         checks: &["D3"],
-        patches: &[(PULLS, "lateness.min(LATENESS_MAX) * 2", "lateness.max(LATENESS_MAX) * 2")],
+        patches: &[(PULLS, ".min(LATENESS_MAX) * 2", ".max(LATENESS_MAX) * 2")],
         by: By::Scenario("store::writes_delayed_by_partition_arrive_soon_after_heal"),
     },
     Mutant {

@@ -156,6 +156,11 @@ impl Broadcast {
         &self.incoming_repairs
     }
 
+    /// Whether a store payload of this owner had begun to arrive by `time`, and is still arriving.
+    pub(crate) fn is_receiving(&self, owner: NodeId, time: Time, now: Time) -> bool {
+        self.log.reassembly.is_receiving(owner, time, now)
+    }
+
     /// Evicts store payloads that exceed their cache budget. The store must first read all received payloads.
     pub(crate) fn evict_store_payloads(&mut self, cx: &Ctx<'_>) {
         self.log.store_payloads.evict(

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Cursor, Kv, Resync, entry};
 use crate::api::command::Expect;
-use crate::base::id::Version;
+use crate::base::id::{NodeId, Version};
 use crate::base::key::Key;
 use crate::base::time::Time;
 use crate::membership::swim::Membership;
@@ -153,6 +153,15 @@ impl<'a> Keys<'a> {
     #[must_use]
     pub const fn is_complete(self) -> bool {
         self.kv.completeness.is_complete()
+    }
+
+    /// Returns the member whose keys may be missing here, because the initial sync has
+    /// [timed out](crate::Notice::KvSyncTimedOut).
+    ///
+    /// Returns `None` again once both have the same keys, or that member has left or is forgotten.
+    #[must_use]
+    pub const fn timed_out_source(self) -> Option<NodeId> {
+        self.kv.timed_out_source
     }
 
     /// Returns the number of other members whose release has no KV store.

@@ -2,6 +2,7 @@
 
 mod bulk;
 mod busy;
+mod conflicts;
 mod newcomers;
 
 use core::time::Duration;

@@ -28,6 +28,11 @@ impl Buffer {
         self.bytes
     }
 
+    /// Returns when the segment after the first gap was received, or `None` if there is no gap.
+    pub(super) fn gap_found_at(&self) -> Option<Time> {
+        self.segments.first_key_value().map(|(_, (_, received_at))| *received_at)
+    }
+
     pub(super) fn insert(&mut self, epoch: u64, (from, to): (u64, u64), bytes: &[u8], received_at: Time) {
         self.segments.entry((epoch, from, to)).or_insert_with(|| {
             self.bytes += bytes.len() + OVERHEAD_BYTES;

@@ -2,9 +2,10 @@
 //!
 //! Members ignore the writes of a member that has left. So the member first sends its last writes to all, and
 //! tells one peer its version until that peer reports the same. That peer may leave too, and then hands over
-//! the maps that it has confirmed together with its own.
+//! the maps that it has confirmed together with its own. A member that keeps no maps of departed members
+//! declines those.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
@@ -25,17 +26,27 @@ const CONFIRMATION_PERIODS: u32 = 10;
 /// The offer of this many maps fits the minimum MTU.
 const MAPS_PER_OFFER: usize = 16;
 
+/// Each member that declines makes this many others get the offer, so that a large cluster is soon covered.
+const OFFERS_PER_DECLINE: usize = 2;
+
 /// The progress of a handover.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct HandOver {
     /// The version of each map that a peer must report.
     unconfirmed: BTreeMap<NodeId, u64>,
+    /// The maps of departed members that a peer does not keep, as pairs of owner and peer.
+    declined: BTreeSet<(NodeId, NodeId)>,
     attempts: u8,
 }
 
 impl HandOver {
     pub(super) fn forget(&mut self, owner: NodeId) {
         self.unconfirmed.remove(&owner);
+    }
+
+    /// Whether a peer may still confirm one of the maps.
+    fn is_candidate(&self, id: NodeId, peers: Peers<'_>) -> bool {
+        peers.has_data(id) && self.unconfirmed.keys().any(|owner| !self.declined.contains(&(*owner, id)))
     }
 }
 
@@ -55,7 +66,7 @@ impl Store {
             }
         }
 
-        self.hand_over = Some(HandOver { unconfirmed, attempts: 0 });
+        self.hand_over = Some(HandOver { unconfirmed, declined: BTreeSet::new(), attempts: 0 });
         self.offer_maps(peers, cx);
         !self.has_handed_over()
     }
@@ -67,7 +78,7 @@ impl Store {
         else {
             return;
         };
-        let peer = peers.random_peer(&mut self.rng, |id| peers.has_data(id));
+        let peer = peers.random_peer(&mut self.rng, |id| hand_over.is_candidate(id, peers));
         let Some(peer) = peer.filter(|_| !map_versions.is_empty()) else {
             // Nobody reads the maps.
             return hand_over.unconfirmed.clear();
@@ -118,16 +129,15 @@ impl Store {
 
     /// Takes on the maps that a message asks about, if it belongs to a handover. Returns whether it does.
     pub(super) fn take_over_maps(&mut self, from: NodeId, message: &Reconcile<'_>, cx: &Ctx<'_>) -> bool {
-        let Reconcile::Want(want) = message else { return false };
-        if !want.ids().any(|id| id == from) {
-            return false;
-        }
+        let Some(want) = as_offer(from, message) else { return false };
 
         for owner in want.ids() {
             let Some(replica) = self.maps.get_mut(&owner).filter(|replica| replica.map.version > 0) else {
                 continue;
             };
 
+            // A leaving member has no time for a pull that waits for its pushes.
+            replica.pushed_at = None;
             replica.confirmed_at = Some(cx.now);
             if let Some(hand_over) = &mut self.hand_over {
                 hand_over.unconfirmed.insert(owner, replica.map.version);
@@ -139,6 +149,40 @@ impl Store {
             }
         }
         true
+    }
+
+    /// Tells a leaving member which of its offered maps this member will not take, because their owners have left.
+    pub(super) fn decline_departed_maps(
+        &self,
+        from: Peer,
+        message: &Reconcile<'_>,
+        peers: Peers<'_>,
+        cx: &mut Ctx<'_>,
+    ) {
+        let Some(want) = as_offer(from.id, message).filter(|_| !self.keeps_departed_maps) else { return };
+
+        let mut bytes = Vec::new();
+        for owner in want.ids().filter(|owner| peers.has_left(*owner)).take(MAPS_PER_OFFER) {
+            MapVersion::declined(owner).put(&mut bytes);
+        }
+        if !bytes.is_empty() {
+            cx.send_direct(from.addr, from.id, &Frontiers::of(&bytes).into());
+        }
+    }
+
+    /// Records that a peer does not take a map, and asks the next ones without a pause.
+    ///
+    /// This member's own map cannot be declined, because all members read it until the leave is announced.
+    pub(super) fn on_declined(&mut self, from: NodeId, owner: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let Some(hand_over) = &mut self.hand_over else { return };
+        let is_offered = owner != self.me && hand_over.unconfirmed.contains_key(&owner);
+        if !is_offered || !hand_over.declined.insert((owner, from)) || hand_over.is_candidate(from, peers) {
+            return;
+        }
+
+        for _ in 0..OFFERS_PER_DECLINE {
+            self.offer_maps(peers, cx);
+        }
     }
 
     /// Checks a map off if a peer reports the version that the handover requires.
@@ -170,4 +214,10 @@ impl Store {
         self.hand_over = None;
         self.deadlines.cancel(Timer::HandOver);
     }
+}
+
+/// Returns the request in a handover's offer, which names its sender.
+fn as_offer<'a>(from: NodeId, message: &Reconcile<'a>) -> Option<Want<'a>> {
+    let Reconcile::Want(want) = *message else { return None };
+    want.ids().any(|id| id == from).then_some(want)
 }

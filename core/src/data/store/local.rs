@@ -1,5 +1,6 @@
 //! The local member map: applying, sending and persisting the application's writes.
 
+use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -27,6 +28,20 @@ const SEGMENT_BYTES: usize = 16 * 1_024;
 /// message.
 const DELETES_PER_VERSION_MAX: usize = WRITE_BYTES_MAX / (KEY_BYTES_MAX + ENTRY_BYTES);
 
+/// A backlog is sent from a snapshot once it has lasted this long, unless it is larger than that.
+const SNAPSHOT_AFTER: Duration = Duration::from_secs(1);
+const SNAPSHOT_BYTES_MAX: usize = 2 << 20;
+
+/// The unsent writes that the last segment could not take.
+///
+/// Readers see a segment only when they reach the version of the map from which it was taken (rule D4). While a busy
+/// map has a backlog, that version keeps moving away, so they would see nothing new. A snapshot's version stays.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Backlog {
+    Since(Time),
+    Snapshot(Box<Map>),
+}
+
 /// The state of the local map, apart from its contents.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct LocalMap {
@@ -35,8 +50,7 @@ pub(super) struct LocalMap {
     /// The version up to which the map was sent to all members, and whether there is more.
     sent: u64,
     pub(super) unsent: bool,
-    /// Whether the last segment could not take all unsent writes.
-    has_backlog: bool,
+    backlog: Option<Backlog>,
     pace: WritePacer,
     /// Past versions with their times, oldest first. They show which tombstones are older than the grace
     /// period.
@@ -57,7 +71,7 @@ impl LocalMap {
             epoch,
             sent: 0,
             unsent: false,
-            has_backlog: false,
+            backlog: None,
             pace: WritePacer::default(),
             history: VecDeque::new(),
             serial: 0,
@@ -65,6 +79,34 @@ impl LocalMap {
             has_unsaved_value: false,
             restored_stamp: 0,
         }
+    }
+
+    /// Whether the versions after `from` wait in a backlog for all members. A response with them would delay that
+    /// backlog, and then be sent again.
+    pub(super) const fn will_push_after(&self, from: u64) -> bool {
+        self.backlog.is_some() && from >= self.sent
+    }
+
+    /// Encodes the next unsent writes of the local `map`, and counts them as sent.
+    fn take_segment(&mut self, map: &Map, now: Time) -> Vec<u8> {
+        let source = if let Some(Backlog::Snapshot(snapshot)) = &self.backlog { snapshot } else { map };
+        let bytes = source.encode_segment(self.sent, SEGMENT_BYTES, now);
+        self.sent = Segment::read(&bytes).expect("the segment was just encoded").to;
+        self.unsent = self.sent < map.version;
+
+        self.backlog = match self.backlog.take() {
+            _ if !self.unsent => None,
+            Some(Backlog::Snapshot(snapshot)) if self.sent < snapshot.version => {
+                Some(Backlog::Snapshot(snapshot))
+            }
+            Some(Backlog::Since(since)) if now.since(since) < SNAPSHOT_AFTER => Some(Backlog::Since(since)),
+            Some(Backlog::Since(_)) => {
+                let snapshot = map.copy_changes(self.sent, SNAPSHOT_BYTES_MAX);
+                Some(snapshot.map_or(Backlog::Since(now), |snapshot| Backlog::Snapshot(Box::new(snapshot))))
+            }
+            Some(Backlog::Snapshot(_)) | None => Some(Backlog::Since(now)),
+        };
+        bytes
     }
 }
 
@@ -177,17 +219,14 @@ impl Store {
             // A member that joins later gets the changes through anti-entropy.
             self.local.sent = replica.map.version;
             self.local.unsent = false;
+            self.local.backlog = None;
             return;
         }
 
-        // A backlog must not wait for acknowledgements. It would grow, and the replicas would never reach the version
-        // at which its segments become visible (rule D4).
-        let flow = if self.local.has_backlog { flow.for_full_payload() } else { flow };
+        // A backlog must not wait for acknowledgements, or it would grow.
+        let flow = if self.local.backlog.is_some() { flow.for_full_payload() } else { flow };
         if self.local.pace.allows(flow, cx.now) {
-            let bytes = replica.map.encode_segment(self.local.sent, SEGMENT_BYTES, cx.now);
-            self.local.sent = Segment::read(&bytes).expect("the segment was just encoded").to;
-            self.local.unsent = self.local.sent < replica.map.version;
-            self.local.has_backlog = self.local.unsent;
+            let bytes = self.local.take_segment(&replica.map, cx.now);
             let id = StoreWrite::for_content(self.me, self.local.epoch, self.rng.next_u64(), &bytes);
             self.outgoing.push_back(StorePayload { id, to: None, bytes });
         }
@@ -205,6 +244,7 @@ impl Store {
     pub(crate) fn on_new_epoch(&mut self, epoch: u64, peers: Peers<'_>, cx: &Ctx<'_>) {
         self.local.epoch = epoch;
         self.local.sent = 0;
+        self.local.backlog = None;
         if let Some(replica) = self.maps.get_mut(&self.me) {
             replica.map.use_epoch(epoch);
             self.local.unsent = replica.map.version > 0;

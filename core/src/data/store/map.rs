@@ -246,6 +246,23 @@ impl Map {
         writer.finish(self.floor, self.version, self.version)
     }
 
+    /// Copies the changes after version `from`, unless they take more than `bytes_max`.
+    pub(super) fn copy_changes(&self, from: u64, bytes_max: usize) -> Option<Self> {
+        let mut copy = Self { version: self.version, floor: self.floor, ..self.successor(self.epoch) };
+        let changes = self
+            .order
+            .range((from + 1, "".into())..)
+            .filter_map(|(_, key)| Some((key, self.entries.get(key)?)));
+        changes
+            .clone()
+            .try_fold(bytes_max, |room, (key, entry)| room.checked_sub(entry.bytes(key.as_bytes())))?;
+
+        for (key, entry) in changes {
+            copy.set(key.clone(), entry.clone());
+        }
+        Some(copy)
+    }
+
     /// Encodes all entries for the disk, including the withheld ones.
     pub(super) fn encode_all(&self, now: Time) -> Vec<u8> {
         let mut writer = SegmentWriter::new(0);

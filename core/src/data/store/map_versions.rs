@@ -32,12 +32,14 @@ impl Store {
         from: Peer,
         message: &Reconcile<'_>,
         may_confirm: bool,
+        peers: Peers<'_>,
         cx: &mut Ctx<'_>,
     ) {
         if self.on_description(message, cx) {
             return;
         }
 
+        self.decline_departed_maps(from, message, peers, cx);
         let is_confirmation = may_confirm && self.take_over_maps(from.id, message, cx);
         if is_confirmation || !self.is_handing_over() {
             let changing = if is_sync_request(message) { self.changing_maps() } else { Tree::new() };
@@ -82,6 +84,10 @@ impl Store {
         cx: &mut Ctx<'_>,
     ) {
         let MapVersion { owner, epoch, version, sum } = map_version;
+        if map_version == MapVersion::declined(owner) {
+            return self.on_declined(from.id, owner, peers, cx);
+        }
+
         self.on_handed_over(map_version);
         if owner == self.me {
             return self.on_local_map_version(map_version, peers, cx);
@@ -97,7 +103,9 @@ impl Store {
         if version > local_version {
             self.pulls.schedule(owner, (epoch, version), from.id, Duration::ZERO, cx);
             self.arm_pull(cx);
-            self.comparison.sync.on_difference_found(cx);
+            if !self.follows_pushes(owner, cx) {
+                self.comparison.sync.on_difference_found(cx);
+            }
         } else if local_map.is_some_and(|map| map.version == version && map.sum() != sum) {
             // Two processes with the owner's id wrote different contents under this version. The owner
             // resolves the conflict by moving to a new epoch.

@@ -25,6 +25,8 @@ pub(super) struct Replica {
     pub(super) map: Map,
     incoming: Option<StagedEntries>,
     pub(super) buffered: Buffer,
+    /// When the last segment arrived that the owner had sent to all members.
+    pub(super) pushed_at: Option<Time>,
     /// The time at which the map is dropped unless it is replaced. Set only if a previous process of the
     /// owner wrote the map.
     pub(super) stale_until: Option<Time>,
@@ -82,6 +84,7 @@ impl Replica {
             map,
             incoming: None,
             buffered: Buffer::default(),
+            pushed_at: None,
             stale_until: None,
             confirmed_at: None,
             writer: None,
@@ -111,6 +114,11 @@ impl Replica {
             _ if self.map.epoch == epoch => (self.map.floor, self.map.version),
             _ => (0, 0),
         }
+    }
+
+    /// Whether the owner's pushes have been arriving without a gap, the last one within `pause_max`.
+    pub(super) fn follows_pushes(&self, pause_max: Duration, now: Time) -> bool {
+        self.buffered.gap_found_at().is_none() && self.pushed_at.is_some_and(|at| now.since(at) < pause_max)
     }
 
     /// Returns the size in bytes, including staged entries.

@@ -23,6 +23,7 @@ use crate::wire::{
 };
 
 mod arrivals;
+mod congestion;
 mod current;
 mod unchanged;
 

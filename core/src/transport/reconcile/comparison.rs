@@ -99,6 +99,7 @@ impl Comparison {
         spread_time: impl FnOnce() -> Duration,
         cx: &mut Ctx<'_>,
     ) {
+        self.sync.set_has_busy_item(!self.recent_changes.is_empty());
         self.sync.on_root_hash(&self.tree, sender, root, peer, spread_time, cx);
     }
 

@@ -36,30 +36,38 @@ const FRUITLESS_PERIODS_MAX: u32 = 6;
 /// The backoff of exchanges that repair nothing.
 ///
 /// A write reaches distant members at different times, so the roots of a busy table differ although nothing
-/// is missing. A table that has stopped changing has no such explanation, and is compared without a pause.
+/// is missing. The fingerprint of an item that never pauses even stays different, because each member keeps the one
+/// that it had last. A table that has stopped changing has no such explanation, and is compared without a pause.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Fruitless {
     /// The local root hash at the last exchange, and the time of that exchange.
     root: u64,
     at: Time,
     pause: Duration,
+    /// Whether an item has changed too recently for the root hash to show it.
+    has_busy_item: bool,
 }
 
 impl Fruitless {
-    const NONE: Self = Self { root: 0, at: Time::ZERO, pause: Duration::ZERO };
+    const NONE: Self = Self { root: 0, at: Time::ZERO, pause: Duration::ZERO, has_busy_item: false };
 
     fn defers(self, root: u64, now: Time) -> bool {
-        root != self.root && now < self.at + self.pause
+        self.has_changed(root) && now < self.at + self.pause
+    }
+
+    const fn has_changed(self, root: u64) -> bool {
+        self.has_busy_item || root != self.root
     }
 
     /// Counts an exchange as fruitless, until it finds a difference.
     fn on_exchange(&mut self, root: u64, cx: &Ctx<'_>) {
         let interval = cx.config.membership.probe_interval;
         let pause_max = interval * FRUITLESS_PERIODS_MAX;
-        let continues = root != self.root && cx.now < self.at + self.pause + pause_max;
-        let pause =
+        let continues = self.has_changed(root) && cx.now < self.at + self.pause + pause_max;
+        self.pause =
             if continues { Backoff::new(interval, pause_max).after(self.pause) } else { Duration::ZERO };
-        *self = Self { root, at: cx.now, pause };
+        self.root = root;
+        self.at = cx.now;
     }
 }
 
@@ -186,6 +194,11 @@ impl Sync {
     /// Whether the last received root differed from the local root.
     pub(crate) const fn differs(&self) -> bool {
         self.mismatch_since.is_some()
+    }
+
+    /// Records whether an item has changed too recently for the root hash to show it.
+    pub(super) const fn set_has_busy_item(&mut self, has_busy_item: bool) {
+        self.fruitless.has_busy_item = has_busy_item;
     }
 
     /// Compares the root that was received from `sender`, and starts an exchange with it if one is due.

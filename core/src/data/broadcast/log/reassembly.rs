@@ -32,7 +32,8 @@ struct PartialItem {
     bytes: Vec<u8>,
     /// The length of the last fragment, once it was received.
     last_len: usize,
-    /// The time at which the latest fragment arrived.
+    /// The times at which the first and the latest fragment arrived.
+    first_fragment_at: Time,
     last_fragment_at: Time,
 }
 
@@ -103,6 +104,15 @@ impl Reassembly {
         })
     }
 
+    /// Whether a store payload of this owner had begun to arrive by `time`, and got a fragment recently.
+    pub(in crate::data::broadcast) fn is_receiving(&self, owner: NodeId, time: Time, now: Time) -> bool {
+        self.oldest_first.iter().any(|partial| {
+            matches!(partial.id, Payload::StoreWrite(id) if id.owner == owner)
+                && partial.first_fragment_at <= time
+                && now.since(partial.last_fragment_at) < STALE_AFTER
+        })
+    }
+
     /// Drops an unfinished item.
     #[inline]
     pub(in crate::data::broadcast) fn remove(&mut self, id: Payload) {
@@ -159,6 +169,7 @@ impl Reassembly {
             received_mask: 0,
             bytes,
             last_len: 0,
+            first_fragment_at: now,
             last_fragment_at: now,
         };
         self.oldest_first.push_back(partial);

@@ -19,3 +19,27 @@ fn repeated_acknowledgements_do_not_use_up_the_polls_of_a_delegate() {
     lan.run(1_000);
     assert_eq!(lan.sent_count(Kind::Publish), 19, "no part is reassigned");
 }
+
+// Rule C13.
+#[test]
+#[ignore = "long"]
+fn distant_delegate_is_not_taken_for_a_slow_one() {
+    let mut config = config(BroadcastConfig::relay());
+    config.broadcast.prefer_zone = true;
+    let mut lan = Lan::with(0, &config);
+    lan.remote_site = ((2..=40).step_by(2).collect(), Duration::from_millis(40));
+    for id in 1..=40 {
+        let zone = if id % 2 == 1 { "near" } else { "far" };
+        lan.start(crate::Boot { zone: zone.into(), ..boot(id, 1) }, &config);
+    }
+    lan.run(15_000);
+
+    // Most senders have not probed their delegate, so they do not know its round trip.
+    lan.kinds.clear();
+    for id in 1..=20 {
+        lan.send_text(id, "hello");
+        lan.run(500);
+    }
+    let copies = lan.kinds[&Kind::Publish];
+    assert!(copies <= 20 * 39 * 11 / 10, "{copies} copies and offers of 20 messages to 39 members");
+}

@@ -107,6 +107,41 @@ fn newcomers_do_not_all_fetch_the_keys_from_their_seed() {
     assert!(served < 6, "the seed has sent {served} responses to 6 newcomers");
 }
 
+/// Lets a newcomer begin to fetch 1.2 MB from a member with 256 kbit/s, while another one rewrites a key or not.
+/// Returns the milliseconds until it is complete.
+fn time_beside_a_slow_source(has_writes: bool) -> u64 {
+    let mut lan = lan(3);
+    for batch in 0..60 {
+        lan.kv(1, [Write::put(format!("old/{batch}"), [0; 20_000])]);
+    }
+    lan.run(3_000);
+    lan.limit_uplink(1, 32_000);
+
+    lan.set_broken_links([(2, 4), (3, 4)]);
+    lan.start(boot(4, SECOND), &config());
+    let mut millis = 0;
+    while !lan.nodes[&4].kv().is_complete() {
+        if has_writes {
+            lan.kv(2, [Write::put("busy", lan.now.as_nanos().to_le_bytes())]);
+        }
+        lan.run(20);
+        millis += 20;
+        if millis == 500 {
+            lan.broken.clear();
+        }
+    }
+
+    assert_eq!(lan.nodes[&4].kv().list("old/").count(), 60);
+    millis
+}
+
+// Rules C17 and D18.
+#[test]
+fn newcomer_leaves_a_slow_source_of_keys() {
+    let times = [false, true].map(time_beside_a_slow_source);
+    assert!(times.iter().all(|millis| *millis < 15_000), "{times:?} ms, whereas the slow source needs 38 s");
+}
+
 fn has_timed_out(lan: &Lan) -> bool {
     lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::KvSyncTimedOut { .. }))
 }
@@ -129,9 +164,8 @@ fn sync_does_not_time_out_while_its_seed_is_live() {
     assert!(!has_timed_out(&lan));
 }
 
-// Rule D12.
-#[test]
-fn sync_times_out_with_a_warning_if_its_sources_are_reachable_only_indirectly() {
+/// Returns a cluster in which only member 1 has a key, and member 3 cannot reach it directly.
+fn lan_with_timed_out_sync() -> Lan {
     let mut lan = lan(1);
     lan.kv(1, [Write::put("limit", "chosen")]);
     lan.dropped_kinds.push(Kind::Publish);
@@ -142,9 +176,79 @@ fn sync_times_out_with_a_warning_if_its_sources_are_reachable_only_indirectly() 
 
     lan.set_broken_links([(1, 3)]);
     lan.run(40_000);
+    lan
+}
+
+// Rule D12.
+#[test]
+fn sync_times_out_with_a_warning_if_its_sources_are_reachable_only_indirectly() {
+    let lan = lan_with_timed_out_sync();
     assert!(!lan.nodes[&2].kv().is_complete(), "its source is directly reachable");
     assert!(lan.nodes[&3].kv().is_complete());
     assert!(lan.notices.contains(&(3, Notice::KvSyncTimedOut { source: NodeId(1) })));
+}
+
+// Rule D12.
+#[test]
+fn warning_about_a_timed_out_sync_lasts_until_the_keys_have_arrived() {
+    let mut lan = lan_with_timed_out_sync();
+    lan.broken.clear();
+    lan.run(10_000);
+    assert_eq!(lan.nodes[&3].kv().timed_out_source(), Some(NodeId(1)));
+
+    lan.dropped_kinds.clear();
+    lan.run(20_000);
+    assert!(lan.all_have("limit", Some("chosen")));
+    assert_eq!(lan.nodes[&3].kv().timed_out_source(), None);
+}
+
+// Rule D12.
+#[test]
+fn warning_about_a_timed_out_sync_outlasts_a_crash_of_the_source_but_not_its_removal() {
+    let mut lan = lan_with_timed_out_sync();
+    lan.nodes.remove(&1);
+    lan.run(30_000);
+    assert_eq!(lan.nodes[&3].kv().timed_out_source(), Some(NodeId(1)));
+
+    lan.command(2, Command::RemovePeer(NodeId(1)));
+    lan.run(2_000);
+    assert_eq!(lan.nodes[&3].kv().timed_out_source(), None);
+}
+
+// Rule D12.
+#[test]
+fn cluster_that_starts_under_writes_becomes_ready() {
+    let mut lan = lan(0);
+    for id in 1..=6 {
+        lan.start_with_seeds(id, boot(id, SECOND), &config(), &[1, 2, 3]);
+    }
+
+    for round in 0..120 {
+        for id in [5, 6] {
+            lan.kv(id, [Write::put(format!("{id}/{round}"), "v")]);
+        }
+        lan.run(100);
+    }
+    assert!(lan.nodes.values().all(|node| node.readiness(lan.now).is_ready()));
+}
+
+// Rule D12.
+#[test]
+fn writer_does_not_take_over_the_sync_of_a_newcomer() {
+    let mut lan = lan(3);
+    lan.kv(1, [Write::put("old", "v")]);
+    lan.run(3_000);
+
+    // Nobody responds, so the requests back off, and go to random members.
+    lan.dropped_kinds.push(Kind::Compare);
+    lan.start(boot(4, SECOND), &config());
+    for round in 0..300 {
+        lan.kv(3, [Write::put("busy", format!("{round}"))]);
+        lan.run(10);
+    }
+
+    let requests = lan.nodes[&4].stats().reconciliations;
+    assert!(requests < 30, "{requests} requests, whereas 300 writes have arrived");
 }
 
 // Rule D12.

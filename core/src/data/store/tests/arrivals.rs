@@ -199,6 +199,47 @@ fn members_that_leave_together_hand_both_maps_to_the_one_that_stays() {
     }
 }
 
+/// Lets member 1 leave while only member 2, which keeps departed maps, receives its datagrams. Member 2 then leaves
+/// too. Member 3 keeps such maps if `keeps_left`.
+fn leave_with_a_departed_map(keeps_left: bool) -> Lan {
+    let mut lan = Lan::with(0, &config());
+    for id in 1..=8 {
+        let mut config = config();
+        config.store.keep_left = id == 2 || id == 3 && keeps_left;
+        lan.start(boot(id, 1), &config);
+    }
+    lan.run(13_000);
+
+    lan.broken.extend((3..=8).map(|id| (1, id)));
+    lan.put(1, "count", "7");
+    lan.command(1, Command::Leave { within: Duration::from_secs(5) });
+    while lan.member_state(3, 1) != Some(MemberState::Left) {
+        lan.run(100);
+    }
+    lan.run(500);
+
+    lan.put(2, "count", "8");
+    lan.command(2, Command::Leave { within: Duration::from_secs(5) });
+    lan.run(500);
+    lan
+}
+
+// Rule D15.
+#[test]
+fn leave_does_not_wait_for_a_map_that_nobody_else_keeps() {
+    let lan = leave_with_a_departed_map(false);
+    assert_eq!(lan.member_state(3, 2), Some(MemberState::Left));
+    assert!(lan.notices.iter().all(|(_, notice)| *notice != Notice::MapNotHandedOver));
+}
+
+// Rule D15.
+#[test]
+fn departed_map_reaches_the_one_member_that_does_not_decline_it() {
+    let lan = leave_with_a_departed_map(true);
+    assert_eq!(lan.member_state(3, 2), Some(MemberState::Left));
+    assert_eq!([lan.text(3, 1, "count"), lan.text(3, 2, "count")], [some("7"), some("8")]);
+}
+
 // Rule D15.
 #[test]
 fn whole_cluster_leaves_without_waiting_for_the_timeout() {

@@ -36,6 +36,22 @@ fn map_of_a_restarted_member_is_outdated_until_the_member_writes() {
 
 // Rule D17.
 #[test]
+fn map_makes_its_reader_request_the_missing_record_of_a_restarted_owner() {
+    let mut lan = lan(3);
+
+    // Member 1 learns only the new epoch, from the restarted member's headers.
+    lan.dropped_from.extend([(2, Kind::Alive), (3, Kind::Alive)]);
+    lan.start_with_seeds(2, boot(2, 1 << 40), &config(), &[3]);
+    lan.run(400);
+    lan.put(2, "starting", "yes");
+    lan.dropped_from.clear();
+
+    lan.run(10);
+    assert_eq!(current(&lan), ["starting"]);
+}
+
+// Rule D17.
+#[test]
 fn application_is_notified_when_a_restored_map_becomes_current() {
     let mut lan = ready();
     lan.dropped_kinds = std::vec![Kind::Publish];

@@ -102,6 +102,8 @@ pub enum WarningId {
     MisplacedOption,
     /// A running voter's copy of the registers is far behind. Only the leader reports it.
     RegistersBehind,
+    /// The initial KV sync has timed out, and the keys of its source may still be missing.
+    KvSyncTimedOut,
     /// The warning was decoded from the output of another release.
     // Serde needs this variant last, and its released discriminant must not change.
     #[default]
@@ -134,7 +136,7 @@ impl WarningId {
             Self::ClockStep => "clock-step",
             Self::ReplicationStalled => "replication",
             Self::Congestion => "congestion",
-            Self::Lag => "lag",
+            Self::Lag | Self::KvSyncTimedOut => "lag",
             Self::BadLink => "link",
             Self::SmallMtu => "mtu",
             Self::MixedLayers | Self::VoterWithoutCoordination => "layers",
