@@ -8,6 +8,7 @@
 //! returns after an event.
 
 mod catch_up;
+mod census;
 mod cluster;
 mod links;
 mod network;

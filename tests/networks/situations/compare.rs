@@ -16,6 +16,9 @@ const TIME_LIMIT: (f64, f64) = (1.5, 5.0);
 /// The runs of an outlier on each build, in stages. One run proves nothing, because two runs of the same build often
 /// differ twofold. Five clear most outliers, and the remaining ones must also show in twenty.
 const REPETITIONS: [u64; 2] = [5, 20];
+/// A cluster near its capacity recovers either soon or very late, so its median can jump by chance. A slower recovery
+/// must therefore also show in this share of all pairs of runs. Equal builds reach it in 3 of 1,000 comparisons.
+const SLOWER_PAIRS_MIN: f64 = 0.75;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Regression {
@@ -91,6 +94,21 @@ fn find_regression(baseline: &Runs, current: &Runs) -> Option<Regression> {
     }
 }
 
+/// Whether the runs of both builds are so consistent that chance does not explain a slower median.
+fn is_clearly_slower(baseline: &Runs, current: &Runs) -> bool {
+    let [before, after] = [baseline, current].map(|runs| runs.sorted(|outcome| outcome.verdict.time()));
+    let mut slower_pairs = 0.0;
+    for time in &after {
+        // Equal times count half.
+        slower_pairs += (before.partition_point(|other| other < time)
+            + before.partition_point(|other| other <= time)) as f64
+            / 2.0;
+    }
+
+    let is_mostly_carried = before.len().min(after.len()) * 2 >= baseline.0.len();
+    is_mostly_carried && slower_pairs >= SLOWER_PAIRS_MIN * (before.len() * after.len()) as f64
+}
+
 /// A regression, with the runs that show it.
 #[derive(Debug)]
 pub(super) struct Finding {
@@ -130,9 +148,10 @@ pub(super) fn repeat(
             break;
         }
     }
-    Ok(find_regression(&before, &after).map(|regression| Finding {
-        regression,
-        baseline: before,
-        current: after,
-    }))
+
+    let regression = find_regression(&before, &after).filter(|regression| match regression {
+        Regression::Uncarried | Regression::Traffic => true,
+        Regression::NoRecovery | Regression::Slower => is_clearly_slower(&before, &after),
+    });
+    Ok(regression.map(|regression| Finding { regression, baseline: before, current: after }))
 }

@@ -13,6 +13,7 @@ use super::load::LoadKind;
 use super::meter::{Measurement, Meter, Traffic};
 use super::situation::{Situation, Stream};
 use super::symptom::{Subject, Symptom, describe};
+use crate::census::Census;
 use crate::cluster::{Cluster, Output, addr, id};
 use crate::random::Random;
 
@@ -58,6 +59,7 @@ impl<'a> Service<'a> {
 
         let mut cluster = Cluster::new(deployment, deployment.config(), seed);
         cluster.links.is_limited = true;
+        cluster.census = variation.is_traced.then(Census::default);
         cluster.has_disks = !deployment.disk_delays.is_empty();
         for (member, delay) in deployment.disk_delays.iter().enumerate() {
             cluster.set_disk_delay(member, *delay);
@@ -274,7 +276,7 @@ impl<'a> Service<'a> {
 
         self.meter.start_second(self.sent());
         self.assert_exclusive(SINGLETON_LOCK);
-        if self.is_loaded && self.polls.is_multiple_of(POLLS_PER_SECOND * TRACE_INTERVAL) {
+        if self.polls.is_multiple_of(POLLS_PER_SECOND * TRACE_INTERVAL) {
             self.trace_state();
         }
     }
@@ -324,9 +326,7 @@ impl<'a> Service<'a> {
     }
 
     fn trace_state(&mut self) {
-        if !self.variation.is_traced {
-            return;
-        }
+        let Some(census) = self.cluster.census.as_mut().map(core::mem::take) else { return };
 
         let measurement = self.measure();
         let mut line = format!("{:>5.0} kB/s", measurement.traffic.total / 1e3);
@@ -339,5 +339,6 @@ impl<'a> Service<'a> {
 
         let notes = core::mem::take(&mut self.meter.notes);
         self.trace(format_args!("{line}  {notes:?}  {}", describe(&self.find_stalls())));
+        self.trace(format_args!("    {}", census.summarise(TRACE_INTERVAL.into())));
     }
 }
