@@ -186,8 +186,8 @@ fn requests_to_reconcile_unknown_tables_are_ignored() {
         (stats.ignored_unknown - before.ignored_unknown, stats.reconciled_sent - before.reconciled_sent)
     };
 
-    assert_eq!(reconcile_table(5), (4, 0));
     assert_eq!(reconcile_table(7), (4, 0));
+    assert_eq!(reconcile_table(9), (4, 0));
     let (ignored, sent) = reconcile_table(0);
     assert!(ignored == 0 && sent > 0, "the table of members is answered: {ignored} ignored, {sent} sent");
 }

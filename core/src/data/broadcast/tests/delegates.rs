@@ -1,6 +1,7 @@
 //! Delegates that acknowledge repeatedly.
 
 use super::*;
+use crate::api::boot::Boot;
 
 // Rule C10.
 #[test]
@@ -30,7 +31,7 @@ fn distant_delegate_is_not_taken_for_a_slow_one() {
     lan.remote_site = ((2..=40).step_by(2).collect(), Duration::from_millis(40));
     for id in 1..=40 {
         let zone = if id % 2 == 1 { "near" } else { "far" };
-        lan.start(crate::Boot { zone: zone.into(), ..boot(id, 1) }, &config);
+        lan.start(Boot { zone: zone.into(), ..boot(id, 1) }, &config);
     }
     lan.run(15_000);
 
