@@ -1,6 +1,7 @@
 //! Busy maps, and members with thin uplinks (rules D3, D4 and C17).
 
 use super::*;
+use crate::api::stats::Stats;
 
 impl Lan {
     /// Writes this many values of 1 kB to a member's map.
@@ -25,7 +26,7 @@ impl Lan {
         number(owner) - number(reader)
     }
 
-    fn sum(&self, counter: fn(&crate::Stats) -> u64) -> u64 {
+    fn sum(&self, counter: fn(&Stats) -> u64) -> u64 {
         self.nodes.values().map(|node| counter(node.stats())).sum()
     }
 }
