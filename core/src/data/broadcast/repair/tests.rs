@@ -1,4 +1,4 @@
-//! The steps of the final poll, with responses that the test supplies.
+//! The steps of the search and of the final poll, with responses that the test supplies.
 
 use super::*;
 use crate::api::config::Config;
@@ -17,22 +17,33 @@ struct Search {
     config: Config,
     epoch: u64,
     now: Time,
+    has_delegates: bool,
 }
 
 impl Search {
     fn new(members: u64) -> Self {
+        Self::after(members, Config::lan("test").broadcast.lost_after)
+    }
+
+    /// Like [`new`](Self::new), but the messages have been missing only for `age`.
+    fn after(members: u64, age: Duration) -> Self {
         let mut lan = Lan::new(members);
         lan.run(2_000);
-        let broadcast = lan.nodes[&1].subsystems().upper.get().broadcast.clone();
+        let mut broadcast = lan.nodes[&1].subsystems().upper.get().broadcast.clone();
         let epoch = lan.nodes[&ORIGIN.0].incarnation().epoch;
-        let mut search = Self { now: lan.now, lan, broadcast, config: Config::lan("test"), epoch };
+        let (has_delegates, _) = with_ctx(lan.now, |cx| {
+            let (parts, bcx) = broadcast.parts(lan.nodes[&1].subsystems().membership.peers(), cx);
+            parts.relay.has_delegates(&bcx)
+        });
+        let config = Config::lan("test");
+        let mut search = Self { now: lan.now, lan, broadcast, config, epoch, has_delegates };
 
         search.with(|repair, bcx| {
             bcx.log.learn(MessageId { origin: ORIGIN, epoch, seq: 3 }, Duration::ZERO, bcx.cx);
             repair.schedule_requests(ORIGIN, bcx);
         });
         search.give_up(1);
-        search.now = search.now + search.config.broadcast.lost_after;
+        search.now = search.now + age;
         search
     }
 
@@ -55,7 +66,8 @@ impl Search {
 
     fn request(&mut self) -> Option<(NodeId, Vec<Run>)> {
         let epoch = self.epoch;
-        self.with(|repair, bcx| repair.next_request(ORIGIN, epoch, bcx))
+        let has_delegates = self.has_delegates;
+        self.with(|repair, bcx| repair.next_request(ORIGIN, epoch, has_delegates, bcx))
     }
 
     fn respond(&mut self, from: NodeId, state: State) {
@@ -239,4 +251,34 @@ fn later_message_restarts_the_wait_only_if_it_can_be_delivered() {
     assert_eq!(wait(3, Order::Origin), Some(120));
     assert_eq!(wait(3, Order::Arrival), None);
     assert_eq!(wait(2, Order::Origin), None);
+}
+
+/// Returns the attempt at which the origin gets a request, after these members have reported the messages. All deny
+/// them later.
+fn attempt_at_origin(members: u64, sources: &[u64]) -> Option<usize> {
+    let mut search = Search::after(members, Duration::from_secs(1));
+    for source in sources {
+        let offer = search.offer();
+        search.with(|repair, bcx| repair.on_states(NodeId(*source), Purpose::Tell, &[offer], bcx));
+    }
+
+    (1..=8).find(|_| {
+        let (to, _) = search.request().expect("a member gets the request");
+        search.respond(to, search.denial());
+        to == ORIGIN
+    })
+}
+
+// Rule C7.
+#[test]
+fn origin_is_asked_first_only_if_the_relay_has_no_delegates() {
+    assert_eq!(attempt_at_origin(13, &[ORIGIN.0]), Some(1));
+    assert_eq!(attempt_at_origin(14, &[ORIGIN.0]), Some(4));
+}
+
+// Rule C7.
+#[test]
+#[ignore = "long"]
+fn origin_gets_the_fourth_request_among_many_other_sources() {
+    assert_eq!(attempt_at_origin(100, &[ORIGIN.0, 3, 4, 5, 6, 7, 8]), Some(4));
 }
