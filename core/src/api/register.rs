@@ -263,6 +263,8 @@ pub enum RegisterState {
     TooManyVoters,
     /// This leader has not responded in time. Nothing is known about the registers, which may serve other members.
     LeaderSilent(NodeId),
+    /// This leader serves requests, but more were waiting than it could finish in time.
+    Overloaded(NodeId),
 }
 
 impl RegisterState {
@@ -289,6 +291,10 @@ impl RegisterState {
             Self::LeaderSilent(leader) => alloc::format!(
                 "waiting for {}: this leader has not responded in time; check its process, its load, and the \
                  network to it",
+                name_of(*leader)
+            ),
+            Self::Overloaded(leader) => alloc::format!(
+                "the leader {} is overloaded; send fewer requests, or allow them more time",
                 name_of(*leader)
             ),
             Self::NeedsRecovery(ids) => alloc::format!(

@@ -230,6 +230,8 @@ pub(super) enum Message {
         floor: u64,
         term: Ballot,
         request: RegisterRequest,
+        /// The milliseconds within which the result must leave to reach its caller. A member of 0.1.9 omits them.
+        time_left: Option<u32>,
     },
     /// Asks for the leader's state, and for the results of overdue requests.
     Poll {
@@ -272,8 +274,8 @@ codec!(enum Transfer {
     4 Echo { handle, tag }, 5 Close { handle },
 });
 codec!(enum Message {
-    0 Request { boot, seq, floor, term, request }, 1 Poll { boot, number, term, seqs }, 2 Reply { boot, reply },
-    3 Prepare { ballot, ticket }, 4 Accept(accept), 5 Ack(ack), 6 Transfer(transfer),
+    0 Request { boot, seq, floor, term, request } trailing time_left, 1 Poll { boot, number, term, seqs },
+    2 Reply { boot, reply }, 3 Prepare { ballot, ticket }, 4 Accept(accept), 5 Ack(ack), 6 Transfer(transfer),
 });
 
 /// Returns whether there are at most two replica sets, and each has an allowed size.

@@ -7,7 +7,7 @@ use super::env::Env;
 use super::leader::Leader;
 use super::message::{Ack, Message, Transfer};
 use super::replica::Replica;
-use super::sessions::ClientId;
+use super::sessions::{ClientId, QueuedRequest};
 use super::transfer::Uploads;
 use crate::api::boot::PLAUSIBLE_ROUND_END;
 use crate::api::error::Rejected;
@@ -124,9 +124,10 @@ impl Protocol {
         }
 
         match message {
-            Message::Request { boot, seq, floor, term, request } => {
+            Message::Request { boot, seq, floor, term, request, time_left } => {
                 if let Some(sessions) = self.leader.sessions_of(term) {
-                    sessions.on_request(ClientId { member: from, boot }, seq, floor, request, env);
+                    let client = ClientId { member: from, boot };
+                    sessions.on_request(QueuedRequest::new(client, seq, request, time_left, env.now), floor, env);
                 }
             }
             Message::Poll { boot, number, term, seqs } => {

@@ -2,6 +2,7 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +31,30 @@ impl ClientId {
     }
 }
 
+/// A request that waits for a round.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct QueuedRequest {
+    pub(super) client: ClientId,
+    pub(super) seq: u64,
+    pub(super) request: RegisterRequest,
+    arrived_at: Time,
+    /// A result that leaves after this time is too late for the caller.
+    awaited_until: Time,
+}
+
+impl QueuedRequest {
+    pub(super) fn new(
+        client: ClientId,
+        seq: u64,
+        request: RegisterRequest,
+        millis_left: Option<u32>,
+        now: Time,
+    ) -> Self {
+        let awaited_until = millis_left.map_or(Time::MAX, |millis| now + Duration::from_millis(millis.into()));
+        Self { client, seq, request, arrived_at: now, awaited_until }
+    }
+}
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Session {
     /// The client no longer waits for requests below this sequence number, so they must never start.
@@ -46,8 +71,7 @@ pub(super) struct Sessions {
     /// The number of sessions plus the number of their requests.
     pub(super) entry_count: usize,
     by_client: BTreeMap<ClientId, Session>,
-    /// The requests that wait for a round, each with its arrival time.
-    queue: VecDeque<(Time, (ClientId, u64, RegisterRequest))>,
+    queue: VecDeque<QueuedRequest>,
     /// The results that wait for the current round to commit.
     pub(super) uncommitted: Vec<(ClientId, u64, Outcome)>,
 }
@@ -58,14 +82,8 @@ impl Sessions {
     }
 
     /// Queues a request, unless it is a duplicate. A client asks for a lost result with a poll.
-    pub(super) fn on_request(
-        &mut self,
-        client: ClientId,
-        seq: u64,
-        floor: u64,
-        request: RegisterRequest,
-        env: &mut Env<'_>,
-    ) {
+    pub(super) fn on_request(&mut self, queued: QueuedRequest, floor: u64, env: &mut Env<'_>) {
+        let QueuedRequest { client, seq, .. } = queued;
         if !self.is_open {
             return self.on_poll(client, 0, &[seq], env);
         }
@@ -89,7 +107,7 @@ impl Sessions {
         if seq >= session.floor && !session.results.contains_key(&seq) {
             session.results.insert(seq, None);
             self.entry_count += 1;
-            self.queue.push_back((env.now, (client, seq, request)));
+            self.queue.push_back(queued);
         }
     }
 
@@ -113,20 +131,35 @@ impl Sessions {
     }
 
     pub(super) fn next_request(&self) -> Option<&RegisterRequest> {
-        self.queue.front().map(|(_, (_, _, request))| request)
+        self.queue.front().map(|queued| &queued.request)
     }
 
-    pub(super) fn pop_request(&mut self) -> Option<(ClientId, u64, RegisterRequest)> {
-        self.queue.pop_front().map(|(_, request)| request)
+    pub(super) fn pop_request(&mut self) -> Option<QueuedRequest> {
+        self.queue.pop_front()
     }
 
-    /// Refuses the requests that have waited for half of their timeout. An overloaded leader would otherwise
-    /// execute only requests whose clients have given up.
+    /// Refuses the requests that have waited for half of the default timeout. That also ends those of a stalled term,
+    /// and those of members that do not state their remaining time.
     pub(super) fn expire_queued(&mut self, env: &mut Env<'_>) {
-        while self.queue.front().is_some_and(|(arrival, _)| {
-            env.poll_deadline(*arrival + env.request_timeout / QUEUE_TIME_DIVISOR)
-        }) && let Some((client, seq, _)) = self.pop_request()
-        {
+        let wait_max = env.request_timeout / QUEUE_TIME_DIVISOR;
+        while self.queue.front().is_some_and(|queued| env.poll_deadline(queued.arrived_at + wait_max))
+ && let Some(expired) = self.pop_request() {
+            self.send_result(expired.client, expired.seq, Outcome::Expired, env);
+        }
+    }
+
+    /// Refuses the queued requests whose callers give up before `time`. An overloaded leader would otherwise execute
+    /// only such requests, while their retries wait behind them.
+    pub(super) fn refuse_unless_awaited_until(&mut self, time: Time, env: &mut Env<'_>) {
+        let mut refused = Vec::new();
+        self.queue.retain(|queued| {
+            let is_awaited = queued.awaited_until > time;
+            refused.extend((!is_awaited).then_some((queued.client, queued.seq)));
+            is_awaited
+        });
+
+        // A stored result also answers a duplicate, which may state another time.
+        for (client, seq) in refused {
             self.send_result(client, seq, Outcome::Expired, env);
         }
     }
@@ -182,7 +215,7 @@ impl Sessions {
             return;
         }
 
-        while let Some((client, seq, _)) = self.pop_request() {
+        while let Some(QueuedRequest { client, seq, .. }) = self.pop_request() {
             self.forget_request(client, seq);
             client.reply(Reply::NotExecuted { seq, term: self.term }, env);
         }

@@ -9,6 +9,7 @@
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +19,7 @@ use super::message::{Ballot, Blob, Change, Entry, Outcome, ReplicaSet, Stamp};
 use super::quorum::{Quorum, count_responses, next_sets};
 use super::replica::Replica;
 use super::rounds::Rounds;
-use super::sessions::Sessions;
+use super::sessions::{QueuedRequest, Sessions};
 use super::survey::Survey;
 use super::takeover::Takeover;
 use super::transfer::{Download, Uploads};
@@ -28,6 +29,9 @@ use crate::base::limits::REPLICAS_MAX;
 use crate::base::time::Time;
 
 const ROUND_REQUESTS_MAX: usize = 128;
+/// A request that a full round leaves behind needs the time of this many rounds: that one, the next, and a reserve for
+/// a retransmission.
+const ROUNDS_TO_FINISH: u32 = 3;
 /// A wait for replicas is reported after the request timeout divided by this, before requests time out.
 const STALL_REPORT_DIVISOR: u32 = 4;
 
@@ -47,6 +51,8 @@ pub(super) struct Term {
     pub(super) stage: Stage,
     /// When the takeover or the current round began.
     pub(super) waiting_since: Time,
+    /// How long the last two rounds have taken. The shorter time predicts the next one, even after an outage.
+    round_times: [Duration; 2],
     pub(super) rounds: Rounds,
     pub(super) survey: Survey,
     pub(super) successors: Successors,
@@ -72,6 +78,7 @@ impl Term {
         Self {
             stage: Stage::Preparing,
             waiting_since: now,
+            round_times: [Duration::ZERO; 2],
             rounds: Rounds::new(ballot),
             survey: Survey::default(),
             successors: Successors::default(),
@@ -134,7 +141,7 @@ impl Term {
     pub(super) fn confirm_absence(&mut self, sessions: &mut Sessions, env: &Env<'_>) {
         while sessions.uncommitted.len() < ROUND_REQUESTS_MAX
             && sessions.next_request().is_some_and(|request| !request.has_effect())
-            && let Some((client, seq, request)) = sessions.pop_request()
+            && let Some(QueuedRequest { client, seq, request, .. }) = sessions.pop_request()
         {
             let is_list = request.op == RegisterOp::List;
             let outcome =
@@ -190,7 +197,7 @@ impl Term {
     }
 
     /// Ends the current round if a quorum has responded, and returns whether it has.
-    pub(super) fn try_commit(&mut self) -> bool {
+    pub(super) fn try_commit(&mut self, now: Time) -> bool {
         self.blocked_by = None;
         match count_responses(&self.sets, |id| self.rounds.response(id)) {
             Quorum::Majority => {}
@@ -212,6 +219,7 @@ impl Term {
             }
         }
 
+        self.round_times = [now.since(self.waiting_since), self.round_times[0]];
         self.stage = Stage::Idle;
         true
     }
@@ -231,13 +239,16 @@ impl Term {
 
         while sessions.uncommitted.len() < ROUND_REQUESTS_MAX
             && self.rounds.unsent_bytes < WINDOW_BYTES
-            && let Some((client, seq, request)) = sessions.pop_request()
+            && let Some(QueuedRequest { client, seq, request, .. }) = sessions.pop_request()
         {
             match self.execute(client.member, request, replica, uploads, env) {
                 Some(outcome) => sessions.uncommitted.push((client, seq, outcome)),
                 None => sessions.forget_request(client, seq),
             }
         }
+
+        let round_time = self.round_times[0].min(self.round_times[1]);
+        sessions.refuse_unless_awaited_until(env.now + round_time * ROUNDS_TO_FINISH, env);
 
         if self.needs_entry {
             self.append(replica.table.stamp.era, Vec::new(), replica, env);

@@ -26,14 +26,16 @@ const fn stamp(index: u64) -> Stamp {
     Stamp { era: 9, ballot: BALLOT, index }
 }
 
-/// Returns one message of each kind, with keys, values, blobs and replica sets of the given sizes.
+/// Returns one message of each kind, with keys, values, blobs and replica sets of the given sizes. `trailing` is the
+/// value of the fields that earlier releases omit.
 fn messages(
     key_len: usize,
     value_len: usize,
     blob_len: usize,
     replicas: usize,
-    table_id: Option<u32>,
+    trailing: Option<u32>,
 ) -> Vec<Message> {
+    let table_id = trailing;
     let key = "k".repeat(key_len);
     let value = vec![b'v'; value_len];
     let blob = || Blob::Inline(vec![7; blob_len]);
@@ -55,7 +57,7 @@ fn messages(
         Status { process: PROCESS, promised: BALLOT, stamp: stamp(2), has_disk: true, ..Status::default() };
 
     vec![
-        Message::Request { boot: 1, seq: 3, floor: 2, term: BALLOT, request },
+        Message::Request { boot: 1, seq: 3, floor: 2, term: BALLOT, request, time_left: trailing },
         Message::Poll { boot: 1, number: 2, term: BALLOT, seqs: vec![3] },
         reply(Reply::Done { seq: 3, outcome: Outcome::Listed(blob()) }),
         reply(Reply::NotExecuted { seq: 3, term: BALLOT }),
@@ -110,10 +112,10 @@ fn messages_and_slots_match_their_golden_bytes() {
 
 // Rules G5 and I12.
 #[test]
-fn table_id_only_extends_the_released_messages() {
+fn trailing_fields_only_extend_the_released_messages() {
     for (released, current) in messages(1, 1, 1, 1, None).iter().zip(messages(1, 1, 1, 1, Some(8))) {
-        let has_id = matches!(current, Message::Accept(_) | Message::Ack(_));
-        let extension: &[u8] = if has_id { &[8, 0, 0, 0] } else { &[] };
+        let is_extended = matches!(current, Message::Request { .. } | Message::Accept(_) | Message::Ack(_));
+        let extension: &[u8] = if is_extended { &[8, 0, 0, 0] } else { &[] };
 
         assert_eq!(current.encode(), [&released.encode(), extension].concat());
         assert_eq!(Message::decode(&released.encode()).as_ref(), Some(released));
