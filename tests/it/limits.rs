@@ -86,6 +86,7 @@ const COVERAGE: &[(&str, Coverage)] = &[
     ("ROSTER_BYTES_MAX", Test("invalid_or_oversized_roster_is_rejected")),
     ("REGISTER_BYTES_MAX", Test("register_above_its_size_limit_is_refused")),
     ("REGISTER_REQUESTS_MAX", Test("too_many_concurrent_register_requests_are_refused")),
+    ("REGISTER_CAPACITY_MAX", Test("busy_member_gets_enlarged_rounds_and_more_capacity")),
     ("registers.quota_bytes", Test("full_table_refuses_only_writes_that_need_more_space")),
     ("REGISTERS_QUOTA_MAX", Test("register_quota_above_its_limit_is_refused")),
     ("FENCES_MAX", Test("stale_token_is_refused_after_its_fence_is_evicted")),

@@ -5,9 +5,10 @@
 //! public API of `bruit-core`, so it also builds against earlier releases.
 //!
 //! The loads in [`catch_up`] test instead that members catch up at real sizes, and [`situations`] that the service
-//! returns after an event.
+//! returns after an event. [`ceilings`] measures the highest rates on fast links.
 
 mod catch_up;
+mod ceilings;
 mod census;
 mod cluster;
 mod links;
@@ -44,6 +45,11 @@ struct Arguments {
 enum Command {
     /// Test whether the service returns after an ordinary event
     Situations(situations::Options),
+    /// Measure the highest rates of broadcasts, store writes and register writes on fast links
+    Ceilings {
+        /// Measure only the rows that contain this text
+        filter: Option<String>,
+    },
     #[command(hide = true)]
     SituationWorker,
 }
@@ -90,6 +96,10 @@ fn main() -> ExitCode {
     let Arguments { command, options } = Arguments::parse();
     let result = match (command, options) {
         (Some(Command::Situations(options)), _) => situations::run(&options),
+        (Some(Command::Ceilings { filter }), _) => {
+            ceilings::print(&filter.unwrap_or_default());
+            Ok(ExitCode::SUCCESS)
+        }
         (Some(Command::SituationWorker), _) => situations::serve().map(|()| ExitCode::SUCCESS),
         (None, Some(options)) if options.catch_up.is_empty() => Ok(measure_goodput(&options)),
         (None, Some(options)) => Ok(test_catch_up(&options)),

@@ -113,6 +113,10 @@ stats! {
     queries_refused,
     /// Lock requests ignored by this member as leader because it has too many holders and waiters.
     locks_refused,
+    /// Register requests refused by this member as leader because they could not finish in time.
+    register_requests_refused,
+    /// Rounds of register writes that this member as leader has enlarged beyond 16 KiB.
+    register_rounds_enlarged,
     /// Responses ignored because the query had ended.
     responses_late,
     /// Duplicate responses ignored.

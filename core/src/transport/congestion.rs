@@ -27,6 +27,10 @@ use window::{DELAY_MAX, Flight, SEGMENT, Usage, Window};
 
 pub(crate) use window::WINDOW_INITIAL;
 
+/// [`WINDOW_INITIAL`], for sizes in memory.
+#[expect(clippy::cast_possible_truncation, reason = "the window is small")]
+pub(crate) const INITIAL_WINDOW_BYTES: usize = WINDOW_INITIAL as usize;
+
 /// The records of a path cover the largest window, even if its datagrams are half empty.
 const RECORDS_MAX: usize = 4_096;
 /// The records that an unreachable path keeps, because their late echoes still measure the round trip.
@@ -111,6 +115,11 @@ pub(crate) struct Path {
 impl Path {
     pub(crate) fn is_full(&self) -> bool {
         self.in_flight >= self.window.in_flight_max()
+    }
+
+    /// Returns the bytes that may be sent in a round trip.
+    pub(crate) fn window(&self) -> usize {
+        usize::try_from(self.window.bytes()).unwrap_or(usize::MAX)
     }
 
     pub(crate) const fn is_half_full(&self) -> bool {

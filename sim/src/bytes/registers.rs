@@ -28,7 +28,8 @@ pub fn registers(bytes: &[u8]) {
         }
         match choices.byte() % 16 {
             0..8 => forge(&mut voters, &mut choices),
-            8..11 => voters.command(choices.position(VOTERS.into()), command(&mut choices)),
+            8 | 9 => voters.command(choices.position(VOTERS.into()), command(&mut choices)),
+            10 => flood(&mut voters, &mut choices),
             // A short step leaves rounds and transfers unfinished, so that forged messages can join them.
             11..14 => voters.run(Duration::from_millis(u64::from(choices.byte() % 16))),
             14 => voters.run(Duration::from_millis(u64::from(choices.byte()) * 16)),
@@ -38,6 +39,15 @@ pub fn registers(bytes: &[u8]) {
 
     voters.command(0, Command::Register(RegisterRequest::put("r0", "w")));
     voters.run(Duration::from_secs(1));
+}
+
+/// Submits so many long writes that the leader enlarges its rounds, or refuses some.
+fn flood(voters: &mut Voters, choices: &mut Choices<'_>) {
+    let within = Duration::from_millis(1 << (choices.byte() % 12));
+    for number in 0..usize::from(choices.byte() % 80) {
+        let request = RegisterRequest::put(format!("f{number}"), vec![1; 950]);
+        voters.command(number % usize::from(VOTERS), Command::RegisterWithin { request, within });
+    }
 }
 
 /// Alters the latest message of some type, and delivers it on its own route or on another.
@@ -123,6 +133,14 @@ fn command(choices: &mut Choices<'_>) -> Command {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn flood_reaches_enlarged_rounds() {
+        let mut voters = Voters::with_registers();
+        flood(&mut voters, &mut Choices::new(&[11, 79]));
+        voters.run(Duration::from_secs(1));
+        assert!(voters.nodes.iter().any(|node| node.stats().register_rounds_enlarged > 0));
+    }
 
     #[test]
     fn forged_register_message_reaches_the_replica() {

@@ -27,6 +27,7 @@ impl LimitProbe {
         applied.limit_leader_locks = counts.limit_leader_locks;
         applied.limit_lock_tokens = counts.limit_lock_tokens;
         applied.limit_queries = counts.limit_queries;
+        applied.limit_register_round = counts.limit_register_round;
         applied
     }
 }
@@ -64,6 +65,7 @@ impl Check<Cluster<Node>> for LimitProbe {
             counts.limit_quota_after_merge +=
                 u64::from(node.kv().usage().bytes > config.store.quota_bytes as usize);
             counts.limit_leader_locks += node.stats().locks_refused;
+            counts.limit_register_round += node.stats().register_rounds_enlarged;
         }
         Ok(())
     }

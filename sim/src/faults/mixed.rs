@@ -97,6 +97,7 @@ pub(super) fn plan(seed: u64, size: Size, focus: Focus) -> Plan {
         if has_faults {
             builder.disturb_procedures();
             builder.impatient_writes();
+            builder.register_flood();
         }
     }
 

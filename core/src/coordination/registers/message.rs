@@ -13,6 +13,8 @@ use crate::base::limits::{REGISTER_BYTES_MAX, REGISTER_REQUESTS_MAX, REPLICAS_MA
 
 /// The maximum number of parts that one `Fetch` may request.
 pub(super) const FETCH_PARTS_MAX: usize = 16;
+/// The maximum number of gaps in one `Open`.
+pub(super) const GAPS_MAX: usize = 32;
 /// Received rounds and indexes must be below this bound, so that they cannot overflow (rule A3).
 pub(super) const COUNTER_END: u64 = 7 << 61;
 
@@ -170,22 +172,22 @@ pub(super) enum Reply {
     Done {
         seq: u64,
         outcome: Outcome,
+        /// Whether the first round after the request's arrival had room for it. A leader of 0.1.9 omits it.
+        had_room: Option<bool>,
     },
     /// The term has ended without executing the request.
-    NotExecuted {
-        seq: u64,
-        term: Ballot,
-    },
+    NotExecuted { seq: u64, term: Ballot },
     /// The request had not arrived when the poll with this number did.
-    Missing {
-        seq: u64,
-        poll: u64,
-    },
+    Missing { seq: u64, poll: u64 },
     /// The leader's state, and its latest term.
-    State {
-        term: Ballot,
-        state: RegisterState,
-    },
+    State { term: Ballot, state: RegisterState },
+}
+
+/// The indexes of consecutive entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Gap {
+    pub(super) first: u64,
+    pub(super) last: u64,
 }
 
 /// A message of a bulk transfer.
@@ -195,6 +197,9 @@ pub(super) enum Transfer {
     Open {
         id: u64,
         after: Option<Stamp>,
+        /// The only entries that are needed, because the others have arrived early. A member of 0.1.9 omits and
+        /// ignores them.
+        gaps: Option<Vec<Gap>>,
     },
     Opened {
         id: u64,
@@ -256,6 +261,7 @@ pub(super) enum Message {
 codec!(struct Ballot { round, boot });
 codec!(struct Stamp { era, ballot, index });
 codec!(struct Process { disk, boot });
+codec!(struct Gap { first, last });
 codec!(struct Entry { previous, stamp, changes });
 codec!(struct Status { process, promised, stamp, trusts_disk, has_disk, is_foreign });
 codec!(struct Ack { ballot, ticket, status, sets } trailing table_id);
@@ -267,11 +273,12 @@ codec!(enum Outcome {
     5 OverQuota { bytes, max }, 6 UnissuedToken(token), 7 Expired,
 });
 codec!(enum Reply {
-    0 Done { seq, outcome }, 1 NotExecuted { seq, term }, 2 Missing { seq, poll }, 3 State { term, state },
+    0 Done { seq, outcome } trailing had_room, 1 NotExecuted { seq, term }, 2 Missing { seq, poll },
+    3 State { term, state },
 });
 codec!(enum Transfer {
-    0 Open { id, after }, 1 Opened { id, blob }, 2 Fetch { handle, tag, parts }, 3 Part { handle, index, bytes },
-    4 Echo { handle, tag }, 5 Close { handle },
+    0 Open { id, after } trailing gaps, 1 Opened { id, blob }, 2 Fetch { handle, tag, parts },
+    3 Part { handle, index, bytes }, 4 Echo { handle, tag }, 5 Close { handle },
 });
 codec!(enum Message {
     0 Request { boot, seq, floor, term, request } trailing time_left, 1 Poll { boot, number, term, seqs },
@@ -324,6 +331,7 @@ impl Message {
                     && are_valid_sets(sets)
             }
             Self::Transfer(Transfer::Fetch { parts, .. }) => parts.len() <= FETCH_PARTS_MAX,
+            Self::Transfer(Transfer::Open { gaps: Some(gaps), .. }) => gaps.len() <= GAPS_MAX,
             Self::Reply { .. } | Self::Transfer(_) => true,
         }
     }

@@ -127,7 +127,11 @@ impl Protocol {
             Message::Request { boot, seq, floor, term, request, time_left } => {
                 if let Some(sessions) = self.leader.sessions_of(term) {
                     let client = ClientId { member: from, boot };
-                    sessions.on_request(QueuedRequest::new(client, seq, request, time_left, env.now), floor, env);
+                    sessions.on_request(
+                        QueuedRequest::new(client, seq, request, time_left, env.now),
+                        floor,
+                        env,
+                    );
                 }
             }
             Message::Poll { boot, number, term, seqs } => {
@@ -151,8 +155,8 @@ impl Protocol {
 
     fn on_transfer(&mut self, from: NodeId, message: &Transfer, env: &mut Env<'_>) {
         match message {
-            Transfer::Open { id, after } => {
-                self.uploads.on_open(from, *id, || self.replica.encode_update(*after), env)
+            Transfer::Open { id, after, gaps } => {
+                self.uploads.on_open(from, *id, || self.replica.encode_update(*after, gaps.as_deref()), env)
             }
             Transfer::Fetch { handle, tag, parts } => self.uploads.on_fetch(from, *handle, *tag, parts, env),
             Transfer::Close { handle } => self.uploads.on_close(*handle),

@@ -7,6 +7,7 @@ use super::lineage::Lineage;
 use super::{Registers, Services};
 use crate::api::register::{History, RegisterState, ReplicaStatus};
 use crate::base::id::NodeId;
+use crate::base::limits::REGISTER_REQUESTS_MAX;
 use crate::membership::quorum::RegisterInput;
 use crate::transport::context::Ctx;
 
@@ -143,6 +144,14 @@ impl View<'_> {
     #[must_use]
     pub fn pending(self) -> usize {
         self.registers.active.as_ref().map_or(0, |active| active.protocol.client.len())
+    }
+
+    /// Returns how many requests may be [pending](Self::pending). That is at least `limits::REGISTER_REQUESTS_MAX` (64),
+    /// and up to `limits::REGISTER_CAPACITY_MAX` (1,024) while the leader has room for them.
+    #[must_use]
+    pub fn capacity(self) -> usize {
+        let active = self.registers.active.as_ref();
+        active.map_or(REGISTER_REQUESTS_MAX, |active| active.protocol.client.capacity())
     }
 
     /// Returns whether this member is a voter that does not count towards the registers' majority yet, or has

@@ -10,7 +10,9 @@ use super::codec::{Codec, codec};
 use super::disk::{Disk, LogHeader};
 use super::env::{Env, Limits};
 use super::lineage::Lineage;
-use super::message::{Accept, Ack, Ballot, COUNTER_END, Entry, Message, Process, Stamp, Status};
+use super::message::{
+    Accept, Ack, Ballot, COUNTER_END, Entry, GAPS_MAX, Gap, Message, Process, Stamp, Status,
+};
 use super::prior_use::PriorUse;
 use super::table::{Proposals, Table, decode_entries};
 use super::transfer::Download;
@@ -301,7 +303,7 @@ impl Replica {
             self.download = None;
             self.acknowledge(latest, env);
         } else if stamp < previous && self.download.is_none() {
-            self.download = Some(self.start_download(from, env));
+            self.download = Some(self.download_gaps(from, env));
         }
     }
 
@@ -342,11 +344,31 @@ impl Replica {
     /// Starts to download what this replica lacks of another member's table.
     pub(super) fn start_download(&self, source: NodeId, env: &mut Env<'_>) -> Download {
         let after = if self.is_foreign() { None } else { Some(self.table.stamp) };
-        Download::of_table(source, after, env)
+        Download::of_table(source, after, None, env)
     }
 
-    /// Encodes the entries after a stamp if they are still in memory, or else the whole table.
-    pub(super) fn encode_update(&self, after: Option<Stamp>) -> Vec<u8> {
+    /// Like [`start_download`](Self::start_download), but omits the entries that have arrived early, and those that
+    /// follow them. A lost datagram then delays a large round by only a round trip.
+    fn download_gaps(&self, leader: NodeId, env: &mut Env<'_>) -> Download {
+        // Indexes identify entries only within one term.
+        if self.status().current_stamp().ballot != self.promised {
+            return self.start_download(leader, env);
+        }
+
+        let mut gaps = Vec::new();
+        let mut first = self.table.stamp.index + 1;
+        for Entry { stamp, .. } in &self.early_entries {
+            if first < stamp.index && gaps.len() < GAPS_MAX {
+                gaps.push(Gap { first, last: stamp.index - 1 });
+            }
+            first = stamp.index + 1;
+        }
+        Download::of_table(leader, Some(self.table.stamp), (!gaps.is_empty()).then_some(gaps), env)
+    }
+
+    /// Encodes the entries after a stamp, or these `gaps` among them, if they are still in memory. Otherwise encodes
+    /// the whole table.
+    pub(super) fn encode_update(&self, after: Option<Stamp>, gaps: Option<&[Gap]>) -> Vec<u8> {
         let first = self.tail.iter().rposition(|(previous, _)| Some(*previous) == after);
         let Some(first) = first.or_else(|| (after == Some(self.table.stamp)).then_some(self.tail.len()))
         else {
@@ -354,8 +376,11 @@ impl Replica {
         };
 
         let mut bytes = Vec::new();
-        for (_, entry) in self.tail.range(first..) {
-            bytes.extend_from_slice(entry);
+        for (previous, entry) in self.tail.range(first..) {
+            let contains = |gap: &Gap| (gap.first..=gap.last).contains(&(previous.index + 1));
+            if gaps.is_none_or(|gaps| gaps.iter().any(contains)) {
+                bytes.extend_from_slice(entry);
+            }
         }
         TableUpdate::Entries(bytes).encode()
     }
@@ -373,6 +398,10 @@ impl Replica {
                 let entries = decode_entries(&bytes).unwrap_or_default();
                 if entries.last().is_some_and(|last| accepts(last.stamp)) {
                     for entry in entries {
+                        // The entries between two gaps are in the buffer.
+                        if entry.previous > self.table.stamp {
+                            self.apply_buffered(env.limits);
+                        }
                         self.apply(entry, env.limits);
                     }
                 }
@@ -435,8 +464,15 @@ impl Replica {
             env,
         );
         self.apply_buffered(env.limits);
-        self.has_caught_up |= self.status().current_stamp() > before;
+        let has_advanced = self.status().current_stamp() > before;
+        self.has_caught_up |= has_advanced;
         self.acknowledge(latest, env);
+
+        // The round may have ended meanwhile, so that no further datagram would reveal its later gaps.
+        if has_advanced && !self.early_entries.is_empty() {
+            self.download = Some(self.download_gaps(latest.leader, env));
+            self.catch_up(env);
+        }
     }
 
     pub(super) fn flush(&mut self, env: &mut Env<'_>) {

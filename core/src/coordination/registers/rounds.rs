@@ -1,7 +1,7 @@
 //! Sends a leader's current request to the replicas, and collects their responses (rules I2 and I5).
 //!
 //! Entries are sent only once. A retry names just the stamp to reach, and a replica that lacks entries
-//! downloads them under congestion control.
+//! downloads them. Large rounds and downloads share the congestion window of the path to their replica.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec;
@@ -11,11 +11,12 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::codec::Codec as _;
-use super::env::{Env, RetryTimer, WINDOW_BYTES};
+use super::env::{Env, RetryTimer};
 use super::lineage::Lineage;
 use super::message::{Accept, Ack, Ballot, Entry, Message, Process, Stamp, Status};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::transport::congestion::INITIAL_WINDOW_BYTES;
 
 /// The space for entries in one `Accept`. The largest write with its fence changes just fits.
 const ACCEPT_ENTRY_BYTES: usize = 1_000;
@@ -44,6 +45,12 @@ struct Follower {
     /// Since when the replica has been behind the latest entry without any progress.
     stuck_since: Option<Time>,
     lag: Option<Lag>,
+}
+
+impl Follower {
+    fn bytes_in_flight(&self) -> usize {
+        self.in_flight.iter().map(|(_, bytes)| bytes).sum()
+    }
 }
 
 /// Measures how far a replica is behind, without a time for each entry.
@@ -265,8 +272,34 @@ impl Rounds {
         !has_late_process
     }
 
+    /// Returns the bytes of entries that the next round may have.
+    ///
+    /// A round that fits the congestion windows of a majority takes about one round trip, even on a thin link. It exceeds
+    /// the initial window only as far as every live replica has room, because one that falls behind would stay behind.
+    pub(super) fn next_round_bytes(&self, env: &Env<'_>) -> usize {
+        let mut windows = Vec::new();
+        let mut room_of_all = env.limits.round_bytes_max;
+
+        for (id, follower) in self.followers.iter().filter(|(id, _)| **id != env.me) {
+            if env.reachable_boot(*id).is_some_and(|boot| !self.has_refused(*id, boot)) {
+                let window = env.path(*id).window;
+                windows.push(window);
+                room_of_all = room_of_all.min(window.saturating_sub(follower.bytes_in_flight()));
+            }
+        }
+
+        windows.sort_unstable();
+        let of_majority =
+            windows.get(windows.len() / 2).map_or(0, |window| INITIAL_WINDOW_BYTES.min(*window));
+        of_majority.max(room_of_all).clamp(env.limits.round_bytes_min, env.limits.round_bytes_max)
+    }
+
     /// Sends the current request to each live replica whose current process has not completed it.
     pub(super) fn transmit(&mut self, env: &mut Env<'_>) {
+        // The last entry of a round may exceed its size.
+        env.out.rounds_enlarged += u64::from(self.unsent_bytes > INITIAL_WINDOW_BYTES + ACCEPT_ENTRY_BYTES);
+
+        let is_large = self.unsent_bytes > env.limits.round_bytes_min;
         let bytes = core::mem::take(&mut self.unsent_bytes) + ACCEPT_OVERHEAD_BYTES;
         let accepts = self.pack_unsent();
         let ticket = self.ticket;
@@ -295,19 +328,25 @@ impl Rounds {
             }
 
             // The majority sets the pace, so a slower replica is skipped while its window is full.
-            let in_flight: usize = follower.in_flight.iter().map(|(_, bytes)| bytes).sum();
-            if follower.sent_ticket < ticket && in_flight < WINDOW_BYTES {
+            let path = env.path(id);
+            if follower.sent_ticket < ticket
+                && follower.bytes_in_flight() < path.window.max(INITIAL_WINDOW_BYTES)
+            {
                 follower.sent_ticket = ticket;
                 follower.in_flight.push_back((ticket, bytes));
                 follower.retry.on_sent(env);
 
+                // A message that overtakes queued entries would make the replica download them.
+                let send = if is_large || path.is_sending { Env::send_paced } else { Env::send };
                 if accepts.is_empty() || id == env.me {
-                    env.send(id, without_entries.clone());
+                    send(env, id, without_entries.clone());
                 } else {
                     for accept in &accepts {
-                        env.send(id, Message::Accept(accept.clone()));
+                        send(env, id, Message::Accept(accept.clone()));
                     }
                 }
+            } else if path.is_sending {
+                follower.retry.postpone(env);
             } else if let Some(attempt) = follower.retry.next_attempt(env) {
                 env.send_attempt(id, without_entries.clone(), attempt);
             }

@@ -40,6 +40,17 @@ pub(super) struct QueuedRequest {
     arrived_at: Time,
     /// A result that leaves after this time is too late for the caller.
     awaited_until: Time,
+    /// Whether no full round has left the request behind.
+    pub(super) had_room: bool,
+}
+
+/// A result that waits for the current round to commit.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct UncommittedResult {
+    pub(super) client: ClientId,
+    pub(super) seq: u64,
+    pub(super) outcome: Outcome,
+    pub(super) had_room: bool,
 }
 
 impl QueuedRequest {
@@ -50,8 +61,9 @@ impl QueuedRequest {
         millis_left: Option<u32>,
         now: Time,
     ) -> Self {
-        let awaited_until = millis_left.map_or(Time::MAX, |millis| now + Duration::from_millis(millis.into()));
-        Self { client, seq, request, arrived_at: now, awaited_until }
+        let awaited_until =
+            millis_left.map_or(Time::MAX, |millis| now + Duration::from_millis(millis.into()));
+        Self { client, seq, request, arrived_at: now, awaited_until, had_room: true }
     }
 }
 
@@ -72,8 +84,7 @@ pub(super) struct Sessions {
     pub(super) entry_count: usize,
     by_client: BTreeMap<ClientId, Session>,
     queue: VecDeque<QueuedRequest>,
-    /// The results that wait for the current round to commit.
-    pub(super) uncommitted: Vec<(ClientId, u64, Outcome)>,
+    pub(super) uncommitted: Vec<UncommittedResult>,
 }
 
 impl Sessions {
@@ -121,7 +132,7 @@ impl Sessions {
             match session.results.get(&seq) {
                 Some(Some(outcome)) if repeated_bytes < REPEATED_BYTES_MAX => {
                     repeated_bytes += outcome.encode().len();
-                    client.reply(Reply::Done { seq, outcome: outcome.clone() }, env);
+                    client.reply(Reply::Done { seq, outcome: outcome.clone(), had_room: None }, env);
                 }
                 Some(_) => {}
                 None if self.is_open => client.reply(Reply::Missing { seq, poll }, env),
@@ -143,24 +154,26 @@ impl Sessions {
     pub(super) fn expire_queued(&mut self, env: &mut Env<'_>) {
         let wait_max = env.request_timeout / QUEUE_TIME_DIVISOR;
         while self.queue.front().is_some_and(|queued| env.poll_deadline(queued.arrived_at + wait_max))
- && let Some(expired) = self.pop_request() {
-            self.send_result(expired.client, expired.seq, Outcome::Expired, env);
+            && let Some(expired) = self.pop_request()
+        {
+            self.send_result(expired.client, expired.seq, Outcome::Expired, false, env);
         }
     }
 
-    /// Refuses the queued requests whose callers give up before `time`. An overloaded leader would otherwise execute
-    /// only such requests, while their retries wait behind them.
-    pub(super) fn refuse_unless_awaited_until(&mut self, time: Time, env: &mut Env<'_>) {
+    /// Handles the requests that a full round has left behind. Refuses those whose callers give up before `ends_at`.
+    /// An overloaded leader would otherwise execute only such requests, while their retries wait behind them.
+    pub(super) fn leave_behind(&mut self, ends_at: Time, env: &mut Env<'_>) {
         let mut refused = Vec::new();
-        self.queue.retain(|queued| {
-            let is_awaited = queued.awaited_until > time;
+        self.queue.retain_mut(|queued| {
+            queued.had_room = false;
+            let is_awaited = queued.awaited_until > ends_at;
             refused.extend((!is_awaited).then_some((queued.client, queued.seq)));
             is_awaited
         });
 
         // A stored result also answers a duplicate, which may state another time.
         for (client, seq) in refused {
-            self.send_result(client, seq, Outcome::Expired, env);
+            self.send_result(client, seq, Outcome::Expired, false, env);
         }
     }
 
@@ -172,7 +185,7 @@ impl Sessions {
 
     /// Forgets the reads that wait for the current round, so that their clients send them again.
     pub(super) fn forget_uncommitted_reads(&mut self) {
-        for (client, seq, _) in core::mem::take(&mut self.uncommitted) {
+        for UncommittedResult { client, seq, .. } in core::mem::take(&mut self.uncommitted) {
             self.forget_request(client, seq);
         }
     }
@@ -186,12 +199,21 @@ impl Sessions {
 
     /// Sends the results of the round that has just committed.
     pub(super) fn release_results(&mut self, env: &mut Env<'_>) {
-        for (client, seq, outcome) in core::mem::take(&mut self.uncommitted) {
-            self.send_result(client, seq, outcome, env);
+        for UncommittedResult { client, seq, outcome, had_room } in core::mem::take(&mut self.uncommitted) {
+            self.send_result(client, seq, outcome, had_room, env);
         }
     }
 
-    fn send_result(&mut self, client: ClientId, seq: u64, outcome: Outcome, env: &mut Env<'_>) {
+    fn send_result(
+        &mut self,
+        client: ClientId,
+        seq: u64,
+        outcome: Outcome,
+        had_room: bool,
+        env: &mut Env<'_>,
+    ) {
+        env.out.requests_refused += u64::from(outcome == Outcome::Expired);
+
         // A local reply cannot be lost, and may contain a large list, so it is not kept.
         let result = self.by_client.get_mut(&client).and_then(|session| session.results.get_mut(&seq));
         if let Some(result) = result
@@ -200,7 +222,7 @@ impl Sessions {
             *result = Some(outcome.clone());
         }
 
-        client.reply(Reply::Done { seq, outcome }, env);
+        client.reply(Reply::Done { seq, outcome, had_room: Some(had_room) }, env);
     }
 
     pub(super) fn check(&self) {

@@ -13,13 +13,13 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::env::{Env, WINDOW_BYTES};
+use super::env::Env;
 use super::handover::Successors;
 use super::message::{Ballot, Blob, Change, Entry, Outcome, ReplicaSet, Stamp};
 use super::quorum::{Quorum, count_responses, next_sets};
 use super::replica::Replica;
 use super::rounds::Rounds;
-use super::sessions::{QueuedRequest, Sessions};
+use super::sessions::{QueuedRequest, Sessions, UncommittedResult};
 use super::survey::Survey;
 use super::takeover::Takeover;
 use super::transfer::{Download, Uploads};
@@ -28,7 +28,10 @@ use crate::base::id::NodeId;
 use crate::base::limits::REPLICAS_MAX;
 use crate::base::time::Time;
 
-const ROUND_REQUESTS_MAX: usize = 128;
+/// The entries of the largest round fit the buffer in which a replica of any release reorders them.
+const ROUND_REQUESTS_MAX: usize = 1_024;
+/// The results of a round leave in one burst, and that of a read can fill a datagram.
+const ROUND_READS_MAX: usize = 128;
 /// A request that a full round leaves behind needs the time of this many rounds: that one, the next, and a reserve for
 /// a retransmission.
 const ROUNDS_TO_FINISH: u32 = 3;
@@ -139,14 +142,14 @@ impl Term {
     /// Starts a round for the waiting requests while no table exists. Unfenced reads find nothing if that
     /// round still finds no table, so they need not create one (rule I7).
     pub(super) fn confirm_absence(&mut self, sessions: &mut Sessions, env: &Env<'_>) {
-        while sessions.uncommitted.len() < ROUND_REQUESTS_MAX
+        while sessions.uncommitted.len() < ROUND_READS_MAX
             && sessions.next_request().is_some_and(|request| !request.has_effect())
-            && let Some(QueuedRequest { client, seq, request, .. }) = sessions.pop_request()
+            && let Some(QueuedRequest { client, seq, request, had_room, .. }) = sessions.pop_request()
         {
             let is_list = request.op == RegisterOp::List;
             let outcome =
                 if is_list { Outcome::Listed(Blob::Inline(Vec::new())) } else { Outcome::Value(None) };
-            sessions.uncommitted.push((client, seq, outcome));
+            sessions.uncommitted.push(UncommittedResult { client, seq, outcome, had_room });
         }
 
         self.stage = Stage::Preparing;
@@ -237,18 +240,9 @@ impl Term {
             return self.start_round(replica, env);
         }
 
-        while sessions.uncommitted.len() < ROUND_REQUESTS_MAX
-            && self.rounds.unsent_bytes < WINDOW_BYTES
-            && let Some(QueuedRequest { client, seq, request, .. }) = sessions.pop_request()
-        {
-            match self.execute(client.member, request, replica, uploads, env) {
-                Some(outcome) => sessions.uncommitted.push((client, seq, outcome)),
-                None => sessions.forget_request(client, seq),
-            }
+        if sessions.next_request().is_some() {
+            self.fill_round(sessions, replica, uploads, env);
         }
-
-        let round_time = self.round_times[0].min(self.round_times[1]);
-        sessions.refuse_unless_awaited_until(env.now + round_time * ROUNDS_TO_FINISH, env);
 
         if self.needs_entry {
             self.append(replica.table.stamp.era, Vec::new(), replica, env);
@@ -259,6 +253,35 @@ impl Term {
         if !sessions.uncommitted.is_empty() {
             self.start_round(replica, env);
         }
+    }
+
+    /// Executes the oldest requests until the round is full. Refuses those of the others that cannot finish in time.
+    fn fill_round(
+        &mut self,
+        sessions: &mut Sessions,
+        replica: &mut Replica,
+        uploads: &mut Uploads,
+        env: &mut Env<'_>,
+    ) {
+        let bytes_max = self.rounds.next_round_bytes(env);
+        let mut reads = 0;
+
+        while sessions.uncommitted.len() < ROUND_REQUESTS_MAX
+            && reads < ROUND_READS_MAX
+            && self.rounds.unsent_bytes < bytes_max
+            && let Some(QueuedRequest { client, seq, request, had_room, .. }) = sessions.pop_request()
+        {
+            reads += usize::from(!request.is_write());
+            match self.execute(client.member, request, replica, uploads, env) {
+                Some(outcome) => {
+                    sessions.uncommitted.push(UncommittedResult { client, seq, outcome, had_room })
+                }
+                None => sessions.forget_request(client, seq),
+            }
+        }
+
+        let round_time = self.round_times[0].min(self.round_times[1]);
+        sessions.leave_behind(env.now + round_time * ROUNDS_TO_FINISH, env);
     }
 
     /// Returns the replica sets that follow the voters, once a majority of the next set works (rule I6).

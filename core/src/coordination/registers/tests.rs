@@ -10,6 +10,7 @@ mod formats;
 mod histories;
 mod history;
 mod model;
+mod overload;
 mod prior_use;
 mod random;
 mod requests;

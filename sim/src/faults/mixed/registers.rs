@@ -21,6 +21,8 @@ const BURSTS: u32 = 8;
 const REQUESTS_PER_BURST: u32 = 12;
 /// The number of further keys, each of which is written only once.
 const WRITE_ONCE_KEYS: u32 = 5;
+/// The writes of each member in a flood, which together need several rounds of the usual size.
+const FLOOD_WRITES: u32 = 24;
 
 impl Builder {
     /// Adds register requests to most plans with leases. The other plans show that unused registers are
@@ -92,6 +94,30 @@ impl Builder {
         }
     }
 
+    /// Adds a flood of long writes to some plans with registers, so that a fault hits enlarged rounds.
+    pub(super) fn register_flood(&mut self) {
+        self.random = Random::of(self.plan.seed, Purpose::Mixed, 13);
+        let has_requests = self.plan.acts.iter().any(|act| matches!(act.op, Op::Register { .. }));
+        let faults = self.times_of_faults();
+        if !has_requests || faults.is_empty() || !self.random.chance(300_000) {
+            return;
+        }
+
+        let fault = faults[self.random.position(faults.len())];
+        let at = fault - Duration::from_millis(1 << self.number(2, 9));
+        for writer in 0..4 {
+            let node = self.node();
+            for number in 0..FLOOD_WRITES {
+                let key = format!("flood{writer}/{number}");
+                let action = RegisterAction::Put;
+                self.act(
+                    at,
+                    Op::Register { node, action, key, bytes: 900, if_unchanged: false, fence: None },
+                );
+            }
+        }
+    }
+
     fn register_settings(&mut self) {
         // A trusted disk that is restored from a backup may lose acknowledged writes.
         let restores =
@@ -123,15 +149,18 @@ impl Builder {
         sources
     }
 
-    /// Starts bursts just before some faults, so that those faults hit requests in flight.
-    fn register_bursts(&mut self, fences: &[(Index, FenceSource)]) {
+    /// Returns the times of the faults that can interrupt a round.
+    fn times_of_faults(&self) -> Vec<Duration> {
         let is_fault = |op: &Op| {
             matches!(op, Op::Crash { .. } | Op::Cut { .. } | Op::Leave { .. } | Op::AwaitLeader { .. })
                 || op.leader_fault_duration().is_some()
         };
-        let faults = self.plan.acts.iter().filter(|act| act.at > WARM_UP && is_fault(&act.op));
-        let mut times: Vec<Duration> = faults.map(|act| act.at).collect();
+        self.plan.acts.iter().filter(|act| act.at > WARM_UP && is_fault(&act.op)).map(|act| act.at).collect()
+    }
 
+    /// Starts bursts just before some faults, so that those faults hit requests in flight.
+    fn register_bursts(&mut self, fences: &[(Index, FenceSource)]) {
+        let mut times = self.times_of_faults();
         for _ in 0..times.len().min(BURSTS as usize) {
             let fault = times.swap_remove(self.random.position(times.len()));
             let period = self.duration(Duration::from_millis(1), Duration::from_millis(12));

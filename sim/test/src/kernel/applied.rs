@@ -89,6 +89,7 @@ counters! {
     limit_leader_locks
     limit_lock_tokens
     limit_queries
+    limit_register_round
     slow_writes
     loop_crashes
     round_trip_rises

@@ -5,6 +5,7 @@
 
 mod grpc;
 mod measure;
+mod raw;
 mod shards;
 
 use std::error::Error;

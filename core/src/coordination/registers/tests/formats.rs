@@ -10,8 +10,8 @@ use crate::base::time::Time;
 use crate::coordination::registers::codec::Codec;
 use crate::coordination::registers::disk::LogHeader;
 use crate::coordination::registers::message::{
-    Accept, Ack, Ballot, Blob, Change, Entry, Message, Outcome, Process, ReplicaSet, Reply, Stamp, Status,
-    Transfer,
+    Accept, Ack, Ballot, Blob, Change, Entry, GAPS_MAX, Gap, Message, Outcome, Process, ReplicaSet, Reply,
+    Stamp, Status, Transfer,
 };
 use crate::coordination::registers::replica::Replica;
 use crate::coordination::registers::rounds::Rounds;
@@ -36,6 +36,7 @@ fn messages(
     trailing: Option<u32>,
 ) -> Vec<Message> {
     let table_id = trailing;
+    let gaps = trailing.map(|_| vec![Gap { first: 2, last: 3 }; if replicas == 1 { 1 } else { GAPS_MAX }]);
     let key = "k".repeat(key_len);
     let value = vec![b'v'; value_len];
     let blob = || Blob::Inline(vec![7; blob_len]);
@@ -59,7 +60,7 @@ fn messages(
     vec![
         Message::Request { boot: 1, seq: 3, floor: 2, term: BALLOT, request, time_left: trailing },
         Message::Poll { boot: 1, number: 2, term: BALLOT, seqs: vec![3] },
-        reply(Reply::Done { seq: 3, outcome: Outcome::Listed(blob()) }),
+        reply(Reply::Done { seq: 3, outcome: Outcome::Listed(blob()), had_room: trailing.map(|_| true) }),
         reply(Reply::NotExecuted { seq: 3, term: BALLOT }),
         reply(Reply::Missing { seq: 3, poll: 2 }),
         reply(Reply::State { term: BALLOT, state: RegisterState::WaitingFor(vec![NodeId(2); replicas]) }),
@@ -67,7 +68,7 @@ fn messages(
         accept(vec![Change::EvictFence(4), Change::Fence(fence), Change::Row { key, value: Some(value) }]),
         accept(vec![Change::Origin(6), Change::Sets(sets.clone())]),
         Message::Ack(Ack { ballot: BALLOT, ticket: 3, status, sets, table_id }),
-        Message::Transfer(Transfer::Open { id: 1, after: Some(stamp(1)) }),
+        Message::Transfer(Transfer::Open { id: 1, after: Some(stamp(1)), gaps }),
         Message::Transfer(Transfer::Opened { id: 1, blob: blob() }),
         Message::Transfer(Transfer::Opened { id: 1, blob: Blob::Remote { handle: 2, len: 3_000 } }),
         Message::Transfer(Transfer::Fetch { handle: 2, tag: 3, parts: vec![4] }),
@@ -114,8 +115,14 @@ fn messages_and_slots_match_their_golden_bytes() {
 #[test]
 fn trailing_fields_only_extend_the_released_messages() {
     for (released, current) in messages(1, 1, 1, 1, None).iter().zip(messages(1, 1, 1, 1, Some(8))) {
-        let is_extended = matches!(current, Message::Request { .. } | Message::Accept(_) | Message::Ack(_));
-        let extension: &[u8] = if is_extended { &[8, 0, 0, 0] } else { &[] };
+        let extension: &[u8] = match current {
+            Message::Request { .. } | Message::Accept(_) | Message::Ack(_) => &[8, 0, 0, 0],
+            Message::Reply { reply: Reply::Done { .. }, .. } => &[1],
+            Message::Transfer(Transfer::Open { .. }) => &[1, 2, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0],
+            Message::Poll { .. } | Message::Reply { .. } | Message::Prepare { .. } | Message::Transfer(_) => {
+                &[]
+            }
+        };
 
         assert_eq!(current.encode(), [&released.encode(), extension].concat());
         assert_eq!(Message::decode(&released.encode()).as_ref(), Some(released));

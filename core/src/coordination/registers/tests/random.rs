@@ -284,9 +284,13 @@ impl World {
     }
 
     fn submit(&mut self, id: NodeId, request: RegisterRequest) {
+        self.submit_shortened(id, request, Duration::ZERO);
+    }
+
+    fn submit_shortened(&mut self, id: NodeId, request: RegisterRequest, shortened_by: Duration) {
         let deadline = self.now + REQUEST_TIMEOUT;
         let Some(protocol) = &mut self.host(id).protocol else { return };
-        let seq = protocol.client.submit(request.clone(), deadline, Duration::ZERO);
+        let seq = protocol.client.submit(request.clone(), deadline, shortened_by);
 
         self.event_count += 1;
         let boot = self.current_view.boots[&id];
@@ -319,7 +323,12 @@ impl World {
         }
 
         let id = MEMBERS[self.rng.below(MEMBERS.len())];
-        self.submit(id, request);
+        let share = if self.rng.below(4) == 0 { self.rng.below(100) } else { 0 };
+        self.submit_shortened(
+            id,
+            request,
+            REQUEST_TIMEOUT * u32::try_from(share).expect("it is small") / 100,
+        );
     }
 
     /// Returns whether the committed replica set lists the member's current process, or omits the member.

@@ -66,7 +66,7 @@ impl Directory for AllLive {
 }
 
 /// Runs one step of member 1 at a time in seconds.
-fn with_env(secs: u64, call: impl FnOnce(&mut Env<'_>)) -> Output {
+pub(super) fn with_env(secs: u64, call: impl FnOnce(&mut Env<'_>)) -> Output {
     let mut env = Env {
         now: Time::from_secs(secs),
         me: NodeId(1),

@@ -9,6 +9,7 @@ use crate::base::id::NodeId;
 use crate::base::limits::FRAGMENT_BYTES;
 use crate::base::time::Time;
 use crate::data::broadcast::log::cache::{Cache, Cached, Handle};
+use crate::transport::congestion::INITIAL_WINDOW_BYTES;
 use crate::transport::congestion::Path;
 use crate::wire::{
     Content, ForwardTask, MESSAGE_BYTES, Message, PUBLISH_BYTES, Publish, RegisterBatch, fragments_from,
@@ -22,6 +23,19 @@ pub(in crate::data::broadcast) struct Transmission {
     pub(in crate::data::broadcast) task: ForwardTask,
     /// A bit mask of the unsent fragments. If it is zero, only the message id is sent (an offer).
     pub(in crate::data::broadcast) fragment_mask: u128,
+}
+
+/// What the sender of a transfer knows about the path to a member.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TransferPath {
+    /// The congestion window, in bytes.
+    pub(crate) window: usize,
+    /// Whether transfers are queued, and the member still reports their arrival.
+    pub(crate) is_sending: bool,
+}
+
+impl TransferPath {
+    pub(crate) const UNUSED: Self = Self { window: INITIAL_WINDOW_BYTES, is_sending: false };
 }
 
 /// The register messages of one datagram of a transfer.
