@@ -95,7 +95,7 @@ pub use schedule::{RunState, Schedule, ScheduleError, ScheduleStatus};
 pub use subscriptions::follow::{Follower, KvFollower, KvUpdate, StoreUpdate};
 pub use subscriptions::messages::{Message, Messages};
 pub use subscriptions::notices::{
-    DriverNotice, NOTICES_BYTES_MAX, NOTICES_MAX, NoticeSender, Notices, RecvError, notices,
+    DriverNotice, NOTICES_BYTES_MAX, NOTICES_MAX, NoticeSender, Notices, QueueLimits, RecvError, notices,
 };
 pub use subscriptions::readers::Readers;
 pub use subscriptions::responses::{QueryEnd, Response, Responses};

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use bruit_driver::{NOTICES_BYTES_MAX, NOTICES_MAX};
+use bruit_driver::{NOTICES_MAX, QueueLimits};
 use bruit_udp::core::Notice;
 
 /// The interval at which dropped events are reported during a sustained overload.
@@ -18,16 +18,6 @@ pub(crate) struct QueuedEvent {
     pub(crate) time_ms: u64,
 }
 
-impl QueuedEvent {
-    fn bytes(&self) -> usize {
-        if let Notice::Delivered { topic, payload, .. } = &self.notice {
-            topic.len() + payload.len()
-        } else {
-            0
-        }
-    }
-}
-
 /// The next task of the handler thread.
 #[derive(Debug)]
 pub(crate) enum Task {
@@ -38,8 +28,9 @@ pub(crate) enum Task {
 }
 
 /// The event queue of one handler. One thread adds events, and another thread runs the handler.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Backlog {
+    limits: QueueLimits,
     queues: Mutex<Queues>,
     changed: Condvar,
 }
@@ -47,7 +38,8 @@ pub(crate) struct Backlog {
 #[derive(Debug, Default)]
 struct Queues {
     members: VecDeque<QueuedEvent>,
-    broadcasts: VecDeque<QueuedEvent>,
+    /// Each broadcast with its size.
+    broadcasts: VecDeque<(QueuedEvent, usize)>,
     /// The total size of the queued broadcasts.
     bytes: usize,
     lost: u64,
@@ -57,7 +49,7 @@ struct Queues {
 }
 
 impl Queues {
-    fn add(&mut self, event: QueuedEvent) {
+    fn add(&mut self, event: QueuedEvent, limits: QueueLimits) {
         if !matches!(event.notice, Notice::Delivered { .. }) {
             if self.members.len() >= NOTICES_MAX {
                 self.members.pop_front();
@@ -66,23 +58,23 @@ impl Queues {
             return self.members.push_back(event);
         }
 
-        let bytes = event.bytes();
-        while self.broadcasts.len() >= NOTICES_MAX || self.bytes + bytes > NOTICES_BYTES_MAX {
-            let Some(oldest) = self.broadcasts.pop_front() else { break };
-            self.bytes -= oldest.bytes();
+        let bytes = limits.bytes_of(&event.notice);
+        while self.bytes + bytes > limits.bytes() && self.take_broadcast().is_some() {
             self.lost += 1;
         }
 
         self.bytes += bytes;
-        self.broadcasts.push_back(event);
+        self.broadcasts.push_back((event, bytes));
     }
 
     fn take(&mut self) -> Option<QueuedEvent> {
-        self.members.pop_front().or_else(|| {
-            let event = self.broadcasts.pop_front()?;
-            self.bytes -= event.bytes();
-            Some(event)
-        })
+        self.members.pop_front().or_else(|| self.take_broadcast())
+    }
+
+    fn take_broadcast(&mut self) -> Option<QueuedEvent> {
+        let (event, bytes) = self.broadcasts.pop_front()?;
+        self.bytes -= bytes;
+        Some(event)
     }
 
     fn is_empty(&self) -> bool {
@@ -102,14 +94,21 @@ impl Queues {
 }
 
 impl Backlog {
+    pub(crate) fn new(limits: QueueLimits) -> Self {
+        Self { limits, queues: Mutex::default(), changed: Condvar::new() }
+    }
+
     fn lock(&self) -> MutexGuard<'_, Queues> {
         self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds an event. If its queue is full, the oldest events in that queue are dropped.
-    pub(crate) fn add(&self, event: QueuedEvent) {
-        self.lock().add(event);
+    /// Adds an event. If its queue is full, the oldest events in that queue are dropped. Returns how many.
+    pub(crate) fn add(&self, event: QueuedEvent) -> u64 {
+        let mut queues = self.lock();
+        let lost_before = queues.lost;
+        queues.add(event, self.limits);
         self.changed.notify_all();
+        queues.lost - lost_before
     }
 
     /// Counts events that were dropped before they reached this queue.
@@ -159,9 +158,14 @@ impl Backlog {
 
 #[cfg(test)]
 mod tests {
+    use bruit_driver::NOTICES_BYTES_MAX;
     use bruit_udp::core::{Boot, Command, Config, Event, MemberChange, MessageId, Node, NodeId, Time};
 
     use super::*;
+
+    fn backlog() -> Backlog {
+        Backlog::new(QueueLimits::for_config(&Config::lan("test")))
+    }
 
     fn broadcast(seq: u64, len: usize) -> QueuedEvent {
         let id = MessageId { origin: NodeId(1), epoch: 1, seq };
@@ -186,7 +190,7 @@ mod tests {
 
     #[test]
     fn member_changes_take_priority_over_broadcasts() {
-        let backlog = Backlog::default();
+        let backlog = backlog();
         for event in [broadcast(1, 0), broadcast(2, 0), change(3), change(4)] {
             backlog.add(event);
         }
@@ -195,22 +199,15 @@ mod tests {
 
     #[test]
     fn full_queue_drops_the_oldest_events() {
-        let backlog = Backlog::default();
-        for seq in 0..NOTICES_MAX as u64 + 3 {
-            backlog.add(broadcast(seq, 0));
-        }
+        let backlog = backlog();
+        let capacity = (NOTICES_BYTES_MAX / 230) as u64;
+        assert_eq!((0..capacity + 3).map(|seq| backlog.add(broadcast(seq, 100))).sum::<u64>(), 3);
         backlog.record_dropped(2);
         assert!(matches!(backlog.next(), Task::ReportDropped(5)));
         assert_eq!(run(&backlog), 3, "the oldest are lost");
 
-        backlog.add(broadcast(9_999, NOTICES_BYTES_MAX));
-        assert_eq!(run(&backlog), 4, "an empty message takes no room");
-        backlog.add(broadcast(10_000, 1));
-        assert_eq!(
-            backlog.close(Duration::ZERO),
-            (1, NOTICES_MAX as u64 - 1),
-            "drops are reported at shutdown"
-        );
+        backlog.add(broadcast(capacity + 3, NOTICES_BYTES_MAX));
+        assert_eq!(backlog.close(Duration::ZERO), (1, capacity - 1), "drops are reported at shutdown");
         assert!(matches!(backlog.next(), Task::Stop));
     }
 }

@@ -117,7 +117,7 @@ pub(crate) fn start(
             )
         };
         let events = hub.subscribe(is_event);
-        hooks.spawn_event_handler(command, events, running.clone())?;
+        hooks.spawn_event_handler(command, events, Backlog::new(hub.limits), running.clone())?;
     }
     Ok(done)
 }
@@ -178,8 +178,14 @@ impl Hooks {
 
     /// Starts the threads of one event handler. Events move from the notice queue to a [`Backlog`], which
     /// adds timestamps and priorities.
-    fn spawn_event_handler(&self, command: String, events: Notices, running: Sender<()>) -> io::Result<()> {
-        let backlog = Arc::new(Backlog::default());
+    fn spawn_event_handler(
+        &self,
+        command: String,
+        events: Notices,
+        backlog: Backlog,
+        running: Sender<()>,
+    ) -> io::Result<()> {
+        let backlog = Arc::new(backlog);
         let hooks = self.clone();
         let queue = Arc::clone(&backlog);
         let handler = command.clone();
@@ -199,7 +205,12 @@ impl Hooks {
             let _running = running;
             for notice in events {
                 match notice {
-                    DriverNotice::Node(notice) => backlog.add(QueuedEvent { notice, time_ms: now_ms() }),
+                    DriverNotice::Node(notice) => {
+                        let dropped = backlog.add(QueuedEvent { notice, time_ms: now_ms() });
+                        if dropped > 0 {
+                            hooks.bruit.count_missed_notices(dropped);
+                        }
+                    }
                     DriverNotice::Lagged { missed } => backlog.record_dropped(missed),
                     DriverNotice::Trouble(_) => {}
                 }

@@ -3,16 +3,21 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use bruit_driver::{NOTICES_MAX, Readers};
+use bruit_driver::{QueueLimits, Readers};
 use bruit_udp::{DriverNotice, Notices};
 
 /// The set of notice readers, shared by all threads of the agent.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct NoticeHub {
     readers: Mutex<Readers>,
+    pub(crate) limits: QueueLimits,
 }
 
 impl NoticeHub {
+    pub(crate) fn new(limits: QueueLimits) -> Self {
+        Self { readers: Mutex::default(), limits }
+    }
+
     fn lock(&self) -> MutexGuard<'_, Readers> {
         self.readers.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -27,12 +32,12 @@ impl NoticeHub {
         // `count` is called for its side effect: it removes dropped readers, which would otherwise pile up
         // while no notice arrives.
         readers.count();
-        readers.add(NOTICES_MAX, filter)
+        readers.add_within(self.limits, filter)
     }
 
-    /// Copies a notice to every reader whose filter accepts it.
-    pub(crate) fn forward(&self, notice: &DriverNotice) {
-        self.lock().push(notice.clone());
+    /// Copies a notice to every reader whose filter accepts it. Returns how many older notices were dropped.
+    pub(crate) fn forward(&self, notice: &DriverNotice) -> u64 {
+        self.lock().push(notice.clone())
     }
 
     /// Closes all readers. They still receive the notices that are already queued.

@@ -7,7 +7,7 @@ use bruit_core::Notice;
 use super::Driver;
 use super::queries::QueryReaders;
 use crate::subscriptions::messages::Messages;
-use crate::subscriptions::notices::{DriverNotice, Notices};
+use crate::subscriptions::notices::{DriverNotice, Notices, QueueLimits};
 use crate::subscriptions::readers::Readers;
 use crate::subscriptions::view::View;
 
@@ -15,8 +15,8 @@ use crate::subscriptions::view::View;
 pub(super) struct Subscribers {
     pub(super) readers: Readers,
     pub(super) query_readers: QueryReaders,
-    /// The capacity of each reader's notice queue.
-    pub(super) notices_max: usize,
+    /// The capacity of each reader's notice queue, if the application has chosen one.
+    pub(super) notices_max: Option<usize>,
     pub(super) notices_sent: u64,
     pub(super) notices_missed: u64,
     /// The number of member changes so far.
@@ -28,15 +28,21 @@ pub(super) struct Subscribers {
 }
 
 impl Driver {
+    fn add_reader(&mut self, filter: impl Fn(&DriverNotice) -> bool + Send + Sync + 'static) -> Notices {
+        let chosen = self.subscribers.notices_max.map(QueueLimits::with_capacity);
+        let limits = chosen.unwrap_or_else(|| QueueLimits::for_config(self.node.config()));
+        self.subscribers.readers.add_within(limits, filter)
+    }
+
     /// Subscribes to all future notices, with a separate queue.
     pub fn notices(&mut self) -> Notices {
-        self.subscribers.readers.add(self.subscribers.notices_max, |_| true)
+        self.add_reader(|_| true)
     }
 
     /// Subscribes to future broadcasts on a topic, with a separate queue.
     pub fn messages(&mut self, topic: String) -> Messages {
         let is_of_topic = move |notice: &DriverNotice| matches!(notice.node(), Some(Notice::Delivered { topic: actual, .. }) if *actual == topic);
-        Messages::new(self.subscribers.readers.add(self.subscribers.notices_max, is_of_topic))
+        Messages::new(self.add_reader(is_of_topic))
     }
 
     /// Subscribes to future responses and completions of this node's queries, with a separate queue.
@@ -44,7 +50,7 @@ impl Driver {
         let is_response = |notice: &DriverNotice| {
             matches!(notice.node(), Some(Notice::Response { .. } | Notice::QueryEnded { .. }))
         };
-        self.subscribers.readers.add(self.subscribers.notices_max, is_response)
+        self.add_reader(is_response)
     }
 
     /// Returns the version of the current view: the number of member changes so far.
@@ -77,6 +83,12 @@ impl Driver {
     #[must_use]
     pub const fn notices_sent(&self) -> u64 {
         self.subscribers.notices_sent
+    }
+
+    /// Counts notices that a further queue behind a reader has dropped.
+    #[doc(hidden)]
+    pub const fn count_missed_notices(&mut self, count: u64) {
+        self.subscribers.notices_missed += count;
     }
 
     /// Returns the number of notices dropped because of slow readers, summed over all readers.

@@ -48,6 +48,7 @@ impl NodeSetup {
             bind: String::new(),
             seeds: Vec::new(),
             has_joined_group: false,
+            has_chosen_notices_max: false,
             env: EnvChoices::default(),
         }
     }
@@ -59,6 +60,11 @@ impl Setup {
         let unbound = SocketAddr::from(([0, 0, 0, 0], 0));
         let settings = Settings::new(name, unbound, config);
         Self { settings, advertise: None, peers_file: None, multicast: None }
+    }
+
+    #[doc(hidden)]
+    pub const fn choose_notices_max(&mut self, max: usize) {
+        self.settings.notices_max = max;
     }
 
     /// Creates the node on an address.

@@ -10,14 +10,74 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use bruit_core::Notice;
+use bruit_core::{Config, Notice};
 
 use crate::base::trouble::Trouble;
 
-/// The default capacity of a notice queue.
+/// The default number of notices in a queue. Broadcasts count only towards its bytes.
 pub const NOTICES_MAX: usize = 4_096;
-/// The maximum number of broadcast bytes in a notice queue. A single larger broadcast is still queued.
+/// The bytes of broadcasts, queries and responses in a notice queue, unless the node's cache is larger. A single larger
+/// notice is still queued.
 pub const NOTICES_BYTES_MAX: usize = 16 << 20;
+/// The bytes that a broadcast takes besides its topic and payload, as in the node's cache.
+const BROADCAST_OVERHEAD_BYTES: usize = 130;
+
+/// The limits of one notice queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueLimits {
+    notices: usize,
+    bytes: usize,
+    /// Whether the application has chosen `notices`, which then includes the broadcasts.
+    is_custom: bool,
+}
+
+impl QueueLimits {
+    /// Returns the default limits for the readers of a node. A repair can deliver the node's whole cache faster than
+    /// anybody reads, so all of it must fit.
+    #[must_use]
+    pub fn for_config(config: &Config) -> Self {
+        let bytes = NOTICES_BYTES_MAX.max(config.broadcast.cache_bytes_max as usize);
+        Self { notices: NOTICES_MAX, bytes, is_custom: false }
+    }
+
+    /// Returns the limits of a queue with this many notices of any kind, or one if `max` is 0.
+    #[must_use]
+    pub fn with_capacity(max: usize) -> Self {
+        Self { notices: max.max(1), bytes: NOTICES_BYTES_MAX, is_custom: true }
+    }
+
+    /// Returns the bytes that the queue holds.
+    #[must_use]
+    pub const fn bytes(self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the bytes that a notice takes. Only broadcasts, queries and responses take any, because other members
+    /// control their size.
+    #[must_use]
+    pub fn bytes_of(self, notice: &Notice<'_>) -> usize {
+        let overhead = if self.is_custom { 0 } else { BROADCAST_OVERHEAD_BYTES };
+        match notice {
+            Notice::Delivered { topic, payload, .. } => topic.len() + payload.len() + overhead,
+            Notice::Query { name, payload, .. } => name.len() + payload.len(),
+            Notice::Response { reply, .. } => reply.bytes(),
+            _ => 0,
+        }
+    }
+
+    fn size_of(self, notice: &DriverNotice) -> Size {
+        let is_counted = self.is_custom || !matches!(notice.node(), Some(Notice::Delivered { .. }));
+        Size { notices: is_counted.into(), bytes: notice.node().map_or(0, |notice| self.bytes_of(notice)) }
+    }
+}
+
+/// What counts towards the [`QueueLimits`].
+#[derive(Clone, Copy, Debug, Default)]
+struct Size {
+    notices: usize,
+    bytes: usize,
+}
 
 /// A notification for the application, from the node or from its driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,23 +103,13 @@ impl DriverNotice {
             Self::Trouble(_) | Self::Lagged { .. } => None,
         }
     }
-
-    /// Returns the bytes that this notice counts towards the queue's size limit. Only broadcasts, queries and
-    /// responses count, because other members control their size.
-    fn bytes(&self) -> usize {
-        match self {
-            Self::Node(Notice::Delivered { topic, payload, .. }) => topic.len() + payload.len(),
-            Self::Node(Notice::Query { name, payload, .. }) => name.len() + payload.len(),
-            Self::Node(Notice::Response { reply, .. }) => reply.bytes(),
-            Self::Node(_) | Self::Trouble(_) | Self::Lagged { .. } => 0,
-        }
-    }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Queue {
     pending: VecDeque<DriverNotice>,
-    bytes: usize,
+    limits: QueueLimits,
+    size: Size,
     missed: u64,
     ended: bool,
     abandoned: bool,
@@ -80,13 +130,22 @@ impl Queue {
 
     fn pop_front(&mut self) -> Option<DriverNotice> {
         let notice = self.pending.pop_front()?;
-        self.bytes -= notice.bytes();
+        let size = self.limits.size_of(&notice);
+        self.size.notices -= size.notices;
+        self.size.bytes -= size.bytes;
         Some(notice)
     }
 
-    /// Returns whether a further notice of this size would exceed a limit.
-    fn is_full(&self, max: usize, bytes: usize) -> bool {
-        self.pending.len() >= max || (!self.pending.is_empty() && self.bytes + bytes > NOTICES_BYTES_MAX)
+    /// Drops the oldest notice, and returns whether there was one.
+    fn drop_oldest(&mut self) -> bool {
+        let has_dropped = self.pop_front().is_some();
+        self.missed += u64::from(has_dropped);
+        has_dropped
+    }
+
+    const fn has_room(&self, size: Size) -> bool {
+        self.size.notices + size.notices <= self.limits.notices
+            && self.size.bytes + size.bytes <= self.limits.bytes
     }
 }
 
@@ -94,7 +153,6 @@ impl Queue {
 struct Shared {
     queue: Mutex<Queue>,
     arrived: Condvar,
-    max: usize,
 }
 
 impl Shared {
@@ -150,7 +208,21 @@ impl std::error::Error for RecvError {}
 /// one per subscriber.
 #[must_use]
 pub fn notices(max: usize) -> (NoticeSender, Notices) {
-    let shared = Arc::new(Shared { queue: Mutex::default(), arrived: Condvar::new(), max: max.max(1) });
+    notices_within(QueueLimits::with_capacity(max))
+}
+
+pub(crate) fn notices_within(limits: QueueLimits) -> (NoticeSender, Notices) {
+    let queue = Queue {
+        pending: VecDeque::new(),
+        limits,
+        size: Size::default(),
+        missed: 0,
+        ended: false,
+        abandoned: false,
+        waker: None,
+        is_reader_blocked: false,
+    };
+    let shared = Arc::new(Shared { queue: Mutex::new(queue), arrived: Condvar::new() });
     (NoticeSender { shared: Arc::clone(&shared) }, Notices { shared })
 }
 
@@ -162,13 +234,13 @@ impl NoticeSender {
             return 0;
         }
 
-        let bytes = notice.bytes();
+        let size = queue.limits.size_of(&notice);
         let mut dropped = 0;
-        while queue.is_full(self.shared.max, bytes) && queue.pop_front().is_some() {
+        while !queue.has_room(size) && queue.drop_oldest() {
             dropped += 1;
         }
-        queue.missed += dropped;
-        queue.bytes += bytes;
+        queue.size.notices += size.notices;
+        queue.size.bytes += size.bytes;
         queue.pending.push_back(notice);
 
         let waker = queue.waker.take();
@@ -181,6 +253,17 @@ impl NoticeSender {
             waker.wake();
         }
         dropped
+    }
+
+    /// Returns the queued bytes and their limit, unless the application has chosen the limits.
+    pub(super) fn shared_bytes(&self) -> Option<(usize, usize)> {
+        let queue = self.shared.lock();
+        (!queue.limits.is_custom).then_some((queue.size.bytes, queue.limits.bytes))
+    }
+
+    /// Drops the oldest notice, and returns whether there was one.
+    pub(super) fn drop_oldest(&self) -> bool {
+        self.shared.lock().drop_oldest()
     }
 
     /// Returns whether the reader has been dropped.
@@ -277,7 +360,7 @@ impl Drop for Notices {
         let mut queue = self.shared.lock();
         queue.abandoned = true;
         queue.pending = VecDeque::new();
-        queue.bytes = 0;
+        queue.size = Size::default();
     }
 }
 

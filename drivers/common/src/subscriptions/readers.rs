@@ -1,9 +1,12 @@
 //! The readers of one node's notices. Each reader has a separate queue, so a slow reader neither delays other
-//! readers nor makes them miss notices.
+//! readers nor makes quicker ones miss notices.
 
 use std::fmt;
 
-use crate::subscriptions::notices::{DriverNotice, NoticeSender, Notices, notices};
+use crate::subscriptions::notices::{DriverNotice, NoticeSender, Notices, QueueLimits, notices_within};
+
+/// The queues with default limits together take at most the bytes of this many full ones.
+const FULL_QUEUES_MAX: usize = 8;
 
 /// Fans notices out to any number of readers, each with a separate queue.
 #[derive(Debug, Default)]
@@ -34,7 +37,16 @@ impl Readers {
         max: usize,
         notice_filter: impl Fn(&DriverNotice) -> bool + Send + Sync + 'static,
     ) -> Notices {
-        let (sender, notices) = notices(max);
+        self.add_within(QueueLimits::with_capacity(max), notice_filter)
+    }
+
+    /// Like [`add`](Self::add), with any limits.
+    pub fn add_within(
+        &mut self,
+        limits: QueueLimits,
+        notice_filter: impl Fn(&DriverNotice) -> bool + Send + Sync + 'static,
+    ) -> Notices {
+        let (sender, notices) = notices_within(limits);
         if !self.ended {
             self.open.push(Reader { notice_filter: Box::new(notice_filter), sender });
         }
@@ -56,7 +68,23 @@ impl Readers {
         let mut interested = self.open.iter().filter(|reader| is_for_all || (reader.notice_filter)(&notice));
         let Some(last) = interested.next_back() else { return 0 };
         let dropped: u64 = interested.map(|reader| reader.sender.push(notice.clone())).sum();
-        dropped + last.sender.push(notice)
+        dropped + last.sender.push(notice) + self.shorten_longest_queues()
+    }
+
+    /// Drops notices until the queues are within their common limit, and returns how many.
+    fn shorten_longest_queues(&self) -> u64 {
+        let mut dropped = 0;
+        while self.open.len() > FULL_QUEUES_MAX {
+            let queues = self.open.iter().filter_map(|reader| Some((reader.sender.shared_bytes()?, reader)));
+            let total: usize = queues.clone().map(|((bytes, _), _)| bytes).sum();
+
+            let Some(((_, limit), longest)) = queues.max_by_key(|((bytes, _), _)| *bytes) else { break };
+            if total <= limit.saturating_mul(FULL_QUEUES_MAX) || !longest.sender.drop_oldest() {
+                break;
+            }
+            dropped += 1;
+        }
+        dropped
     }
 
     /// Closes all queues. Readers can still drain the queued notices.
@@ -75,7 +103,7 @@ impl Readers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bruit_core::{NodeId, Notice};
+    use bruit_core::{Config, MessageId, NodeId, Notice};
 
     const JOINED: DriverNotice = DriverNotice::Node(Notice::Joined { via: NodeId(1) });
 
@@ -102,6 +130,57 @@ mod tests {
         readers.end();
         assert_eq!(slow.collect::<Vec<_>>(), [DriverNotice::Lagged { missed: 2 }, JOINED]);
         assert_eq!(quick.count(), 3);
+    }
+
+    fn broadcast(len: usize) -> DriverNotice {
+        let id = MessageId { origin: NodeId(1), epoch: 1, seq: 1 };
+        DriverNotice::Node(Notice::Delivered { id, topic: "".into(), payload: vec![0; len].into(), hops: 0 })
+    }
+
+    fn default_limits() -> QueueLimits {
+        QueueLimits::for_config(&Config::lan("test"))
+    }
+
+    #[test]
+    fn default_queue_holds_a_full_cache_of_broadcasts() {
+        let mut config = Config::lan("test");
+        for cache_bytes in [4 << 20, 32 << 20] {
+            config.broadcast.cache_bytes_max = cache_bytes;
+            let mut readers = Readers::default();
+            let _reader = readers.add_within(QueueLimits::for_config(&config), |_| true);
+            assert_eq!((0..cache_bytes / 230).map(|_| readers.push(broadcast(100))).sum::<u64>(), 0);
+        }
+    }
+
+    #[test]
+    fn default_queue_bounds_empty_broadcasts_and_counts_other_notices() {
+        for (notice, capacity) in [(broadcast(0), (16 << 20) / 130), (JOINED, 4_096)] {
+            let mut readers = Readers::default();
+            let _reader = readers.add_within(default_limits(), |_| true);
+            assert_eq!((0..capacity + 5).map(|_| readers.push(notice.clone())).sum::<u64>(), 5);
+        }
+    }
+
+    #[test]
+    fn chosen_capacity_includes_the_broadcasts() {
+        let mut readers = Readers::default();
+        let _reader = readers.add(4_096, |_| true);
+        assert_eq!((0..4_100).map(|_| readers.push(broadcast(1))).sum::<u64>(), 4);
+    }
+
+    #[test]
+    fn longest_queues_drop_at_the_limit_of_all_readers() {
+        let mut readers = Readers::default();
+        let stuck: Vec<Notices> = (0..16).map(|_| readers.add_within(default_limits(), |_| true)).collect();
+        let mut dropped: u64 = (0..12).map(|_| readers.push(broadcast(1_000_000))).sum();
+        let late = readers.add_within(default_limits(), |_| true);
+        dropped += (0..3).map(|_| readers.push(broadcast(1_000_000))).sum::<u64>();
+        readers.end();
+
+        let broadcasts = |reader: Notices| reader.filter(|notice| notice.node().is_some()).count();
+        assert_eq!(broadcasts(late), 3);
+        let kept: usize = stuck.into_iter().map(broadcasts).sum();
+        assert_eq!((kept + 3, dropped), (134, 16 * 15 - 131), "128 MiB hold 134 of these broadcasts");
     }
 
     #[test]
