@@ -129,4 +129,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
         )],
         by: By::Scenario("catch_up::voter_catches_up_after_a_snapshot"),
     },
+    Mutant {
+        name: "repairs-go-to-the-overloaded-origin",
+        checks: &["C7"],
+        patches: &[(
+            "core/src/data/broadcast/repair/sources.rs",
+            "const ATTEMPTS_WITHOUT_ORIGIN: u8 = 3;",
+            "const ATTEMPTS_WITHOUT_ORIGIN: u8 = 3 - 3;",
+        )],
+        by: By::Scenario("situations::service_returns_in_the_situations_that_have_shown_a_fault"),
+    },
 ];

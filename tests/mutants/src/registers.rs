@@ -291,4 +291,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[("core/src/membership/quorum/rosters/confirm.rs", "self.local.is_confirmed = false;", "")],
         by: By::SmallSweep,
     },
+    Mutant {
+        name: "the-leader-executes-abandoned-requests",
+        checks: &["I14"],
+        patches: &[(
+            "core/src/coordination/registers/sessions.rs",
+            "queued.awaited_until > ends_at;",
+            "queued.awaited_until > ends_at || queued.seq > 0;",
+        )],
+        by: By::Model(
+            "coordination::registers::tests::overload::leader_with_a_thin_link_works_for_callers_that_still_wait",
+        ),
+    },
 ];

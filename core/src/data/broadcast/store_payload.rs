@@ -32,6 +32,8 @@ pub(crate) struct Arrival {
 
 /// The minimum interval between payloads of new writes. Writes within the interval share a payload.
 const INTERVAL_MIN: Duration = Duration::from_millis(5);
+/// The maximum size of a payload of new writes. A single write may exceed it.
+const PAYLOAD_BYTES_MAX: usize = 16 << 10;
 /// With this many payloads in flight, the interval between payloads grows.
 const IN_FLIGHT_TARGET: u32 = 4;
 
@@ -45,6 +47,8 @@ pub(crate) struct DeliveryProgress {
     pub(super) in_flight: u32,
     /// The time that a payload takes to reach the members.
     pub(super) latency: Duration,
+    /// The size of the relay's window.
+    pub(super) window_bytes: usize,
 }
 
 /// With several payloads in flight for this long, the relay has a backlog.
@@ -53,6 +57,12 @@ const BACKLOG_LATENCY: Duration = Duration::from_millis(500);
 impl DeliveryProgress {
     pub(crate) fn is_backlogged(self) -> bool {
         self.in_flight > 1 && self.latency >= BACKLOG_LATENCY
+    }
+
+    /// Returns the size of a full payload. Several fit the relay's window, or the link would idle while the last
+    /// acknowledgement of a single one returns.
+    pub(crate) fn payload_bytes(self) -> usize {
+        PAYLOAD_BYTES_MAX.min(self.window_bytes / IN_FLIGHT_TARGET as usize)
     }
 
     /// Returns the progress as it applies to a full payload, which gains nothing from waiting for more writes.

@@ -17,8 +17,7 @@ use crate::membership::swim::Peers;
 use crate::transport::context::Ctx;
 use crate::wire::{KvPurpose, KvWriter, StoreWrite};
 
-/// The maximum sizes of a payload of new writes and of a repair. A single entry may exceed them.
-const WRITE_PAYLOAD_BYTES: usize = 16 * 1_024;
+/// The maximum size of a payload of a repair. A single entry may exceed it.
 const REPAIR_PAYLOAD_BYTES: usize = 32 * 1_024;
 /// The maximum size of one response. If it is truncated, the receiver starts another exchange.
 pub(super) const RESPONSE_BYTES_MAX: usize = 256 * 1_024;
@@ -98,13 +97,13 @@ impl UnsentWrites {
     }
 
     /// Removes the keys with a TTL, if it is their turn and they are few among many other writes.
-    fn pop_renewals(&mut self) -> Vec<Key> {
+    fn pop_renewals(&mut self, payload_bytes: usize) -> Vec<Key> {
         let lane = Lane::Expiring as usize;
         let mut sizes = self.lanes[lane].iter().map(|(_, bytes)| bytes);
         let are_few = sizes.try_fold(RENEWALS_BYTES_MAX, |room, bytes| room.checked_sub(*bytes)).is_some();
 
         let mut keys = Vec::new();
-        if are_few && self.bytes > WRITE_PAYLOAD_BYTES && self.next_lane() == Some(lane) {
+        if are_few && self.bytes > payload_bytes && self.next_lane() == Some(lane) {
             while !self.lanes[lane].is_empty() {
                 self.turn = lane;
                 keys.extend(self.pop());
@@ -166,7 +165,7 @@ impl Kv {
         }
 
         if self.unsent.pace.allows(self.unsent.progress(flow), cx.now) {
-            let writer = self.pack_unsent(cx.now);
+            let writer = self.pack_unsent(flow.payload_bytes(), cx.now);
             self.enqueue(writer, None);
         }
         if !self.unsent.keys.is_empty() {
@@ -179,11 +178,11 @@ impl Kv {
     }
 
     /// Removes and encodes as many unsent writes as fit in one payload.
-    fn pack_unsent(&mut self, now: Time) -> KvWriter {
+    fn pack_unsent(&mut self, payload_bytes: usize, now: Time) -> KvWriter {
         let mut writer = KvWriter::new(KvPurpose::Fresh);
 
         // A short payload overtakes the long ones that wait for a slow member (rule C13).
-        for key in self.unsent.pop_renewals() {
+        for key in self.unsent.pop_renewals(payload_bytes) {
             self.pack_key(&key, &mut writer, now);
         }
         if !writer.is_empty() {
@@ -194,7 +193,7 @@ impl Kv {
             self.pack_key(&key, &mut writer, now);
 
             let next = self.unsent.peek().and_then(|key| self.table.find(key.as_str()));
-            if writer.len() + next.map_or(0, |(key, entry)| entry.bytes(key)) > WRITE_PAYLOAD_BYTES {
+            if writer.len() + next.map_or(0, |(key, entry)| entry.bytes(key)) > payload_bytes {
                 break;
             }
         }

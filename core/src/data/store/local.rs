@@ -22,8 +22,6 @@ use crate::membership::swim::Peers;
 use crate::transport::context::Ctx;
 use crate::wire::{Segment, StoreWrite};
 
-/// The target size of one batch of new writes (a segment) that is sent to all members.
-const SEGMENT_BYTES: usize = 16 * 1_024;
 /// The maximum number of keys deleted in one map version, because all changes of a version must fit in one
 /// message.
 const DELETES_PER_VERSION_MAX: usize = WRITE_BYTES_MAX / (KEY_BYTES_MAX + ENTRY_BYTES);
@@ -88,9 +86,9 @@ impl LocalMap {
     }
 
     /// Encodes the next unsent writes of the local `map`, and counts them as sent.
-    fn take_segment(&mut self, map: &Map, now: Time) -> Vec<u8> {
+    fn take_segment(&mut self, map: &Map, bytes_max: usize, now: Time) -> Vec<u8> {
         let source = if let Some(Backlog::Snapshot(snapshot)) = &self.backlog { snapshot } else { map };
-        let bytes = source.encode_segment(self.sent, SEGMENT_BYTES, now);
+        let bytes = source.encode_segment(self.sent, bytes_max, now);
         self.sent = Segment::read(&bytes).expect("the segment was just encoded").to;
         self.unsent = self.sent < map.version;
 
@@ -226,7 +224,7 @@ impl Store {
         // A backlog must not wait for acknowledgements, or it would grow.
         let flow = if self.local.backlog.is_some() { flow.for_full_payload() } else { flow };
         if self.local.pace.allows(flow, cx.now) {
-            let bytes = self.local.take_segment(&replica.map, cx.now);
+            let bytes = self.local.take_segment(&replica.map, flow.payload_bytes(), cx.now);
             let id = StoreWrite::for_content(self.me, self.local.epoch, self.rng.next_u64(), &bytes);
             self.outgoing.push_back(StorePayload { id, to: None, bytes });
         }

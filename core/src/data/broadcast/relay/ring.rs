@@ -58,7 +58,7 @@ pub(in crate::data::broadcast) struct Split {
 }
 
 /// Returns the smallest fan-out that reaches `count` members in as few steps as a fan-out of `parts_max`.
-fn min_fanout(count: usize, parts_max: usize) -> usize {
+pub(super) fn min_fanout(count: usize, parts_max: usize) -> usize {
     let parts_max = parts_max.max(2);
     let mut depth = 1;
     let mut reach = parts_max;

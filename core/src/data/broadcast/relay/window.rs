@@ -59,6 +59,10 @@ const fn cost(len: usize) -> usize {
 }
 
 impl Window {
+    pub(in crate::data::broadcast) const fn size(&self) -> usize {
+        self.size
+    }
+
     /// Whether a message of `len` bytes may start now. An empty window admits any message.
     pub(in crate::data::broadcast) const fn has_room(&self, len: usize) -> bool {
         self.used == 0 || self.used + cost(len) <= self.size

@@ -5,12 +5,13 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use crate::api::config::FirstPhase;
 use crate::base::id::NodeId;
-use crate::data::broadcast::BroadcastCtx;
+use crate::data::broadcast::{BroadcastCtx, has_delegates};
 
 const SOURCES_MAX: usize = 4;
 /// Where delegates forward the messages, this many attempts go to other members than the origin.
-const ATTEMPTS_WITHOUT_ORIGIN: u8 = 3;
+pub(crate) const ATTEMPTS_WITHOUT_ORIGIN: u8 = 3;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Sources {
@@ -67,11 +68,12 @@ impl Sources {
         &mut self,
         failed: Option<NodeId>,
         attempts: u8,
-        has_delegates: bool,
         bcx: &mut BroadcastCtx<'_, '_>,
     ) -> Option<NodeId> {
-        self.has_delegates = has_delegates;
-        let is_origins_turn = has_delegates && attempts == ATTEMPTS_WITHOUT_ORIGIN;
+        let is_relayed = matches!(bcx.settings().first, FirstPhase::Relay { .. });
+        self.has_delegates = is_relayed && has_delegates(bcx.settings(), bcx.peers);
+
+        let is_origins_turn = self.has_delegates && attempts == ATTEMPTS_WITHOUT_ORIGIN;
         let origin = self.members.iter().position(|id| is_origins_turn && *id == self.origin);
         let index = origin.or_else(|| self.members.iter().rposition(|id| self.may_ask(*id, attempts)));
 

@@ -17,7 +17,6 @@ struct Search {
     config: Config,
     epoch: u64,
     now: Time,
-    has_delegates: bool,
 }
 
 impl Search {
@@ -29,14 +28,9 @@ impl Search {
     fn after(members: u64, age: Duration) -> Self {
         let mut lan = Lan::new(members);
         lan.run(2_000);
-        let mut broadcast = lan.nodes[&1].subsystems().upper.get().broadcast.clone();
+        let broadcast = lan.nodes[&1].subsystems().upper.get().broadcast.clone();
         let epoch = lan.nodes[&ORIGIN.0].incarnation().epoch;
-        let (has_delegates, _) = with_ctx(lan.now, |cx| {
-            let (parts, bcx) = broadcast.parts(lan.nodes[&1].subsystems().membership.peers(), cx);
-            parts.relay.has_delegates(&bcx)
-        });
-        let config = Config::lan("test");
-        let mut search = Self { now: lan.now, lan, broadcast, config, epoch, has_delegates };
+        let mut search = Self { now: lan.now, lan, broadcast, config: Config::lan("test"), epoch };
 
         search.with(|repair, bcx| {
             bcx.log.learn(MessageId { origin: ORIGIN, epoch, seq: 3 }, Duration::ZERO, bcx.cx);
@@ -66,8 +60,7 @@ impl Search {
 
     fn request(&mut self) -> Option<(NodeId, Vec<Run>)> {
         let epoch = self.epoch;
-        let has_delegates = self.has_delegates;
-        self.with(|repair, bcx| repair.next_request(ORIGIN, epoch, has_delegates, bcx))
+        self.with(|repair, bcx| repair.next_request(ORIGIN, epoch, bcx))
     }
 
     fn respond(&mut self, from: NodeId, state: State) {
