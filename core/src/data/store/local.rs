@@ -29,6 +29,8 @@ const DELETES_PER_VERSION_MAX: usize = WRITE_BYTES_MAX / (KEY_BYTES_MAX + ENTRY_
 /// A backlog is sent from a snapshot once it has lasted this long, unless it is larger than that.
 const SNAPSHOT_AFTER: Duration = Duration::from_secs(1);
 const SNAPSHOT_BYTES_MAX: usize = 2 << 20;
+/// Beside a backlog, the owner responds to a pull only this often, for versions that nobody else may have.
+const BACKLOG_RESPONSE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The unsent writes that the last segment could not take.
 ///
@@ -49,6 +51,8 @@ pub(super) struct LocalMap {
     sent: u64,
     pub(super) unsent: bool,
     backlog: Option<Backlog>,
+    /// Until this time, a backlog precludes further responses to pulls.
+    next_response_at: Time,
     pace: WritePacer,
     /// Past versions with their times, oldest first. They show which tombstones are older than the grace
     /// period.
@@ -70,6 +74,7 @@ impl LocalMap {
             sent: 0,
             unsent: false,
             backlog: None,
+            next_response_at: Time::ZERO,
             pace: WritePacer::default(),
             history: VecDeque::new(),
             serial: 0,
@@ -79,10 +84,18 @@ impl LocalMap {
         }
     }
 
-    /// Whether the versions after `from` wait in a backlog for all members. A response with them would delay that
-    /// backlog, and then be sent again.
-    pub(super) const fn will_push_after(&self, from: u64) -> bool {
-        self.backlog.is_some() && from >= self.sent
+    /// Returns whether to respond to a pull of the versions after `from`. A response would delay a backlog for all
+    /// members. Versions in that backlog would also be sent again, and older ones can come from other members.
+    pub(super) fn admit_pull(&mut self, from: u64, has_delegates: bool, now: Time) -> bool {
+        if self.backlog.is_none() {
+            return true;
+        }
+
+        let is_admitted = from < self.sent && (!has_delegates || now >= self.next_response_at);
+        if is_admitted {
+            self.next_response_at = now + BACKLOG_RESPONSE_INTERVAL;
+        }
+        is_admitted
     }
 
     /// Encodes the next unsent writes of the local `map`, and counts them as sent.

@@ -39,7 +39,7 @@ fn overloaded_key_keeps_its_throughput() {
 }
 
 #[test]
-fn unsent_write_is_withdrawn_and_sent_write_is_not_overtaken() {
+fn abandoned_writes_are_withdrawn_if_they_are_unsent_or_lost() {
     let mut cluster = Cluster::new();
     cluster.put("first");
     cluster.lan.notices.clear();
@@ -51,5 +51,26 @@ fn unsent_write_is_withdrawn_and_sent_write_is_not_overtaken() {
     cluster.lan.side.clear();
     cluster.lan.run(3_000);
     assert!(!cluster.lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::Register { .. })));
-    assert_eq!(cluster.value(), "sent");
+    assert_eq!(cluster.value(), "first");
+}
+
+// Rules I8 and I14.
+#[test]
+fn delayed_write_has_no_effect_after_its_withdrawal() {
+    let mut cluster = Cluster::new();
+    cluster.put("first");
+
+    // The write stays in the network until its caller has given up, and a read has settled it.
+    let request = cluster.submit(4, put_within("delayed", 5));
+    let delayed = core::mem::take(&mut cluster.lan.in_flight);
+    assert_eq!(cluster.await_result(4, request), Err(RegisterError::Unknown));
+    assert_eq!(cluster.value(), "first");
+
+    let now = cluster.lan.now;
+    cluster
+        .lan
+        .in_flight
+        .extend(delayed.into_iter().map(|((_, number), datagram)| ((now, number), datagram)));
+    cluster.lan.run(100);
+    assert_eq!(cluster.value(), "first");
 }
