@@ -52,8 +52,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CS11"],
         patches: &[(
             REPAIR,
-            "            schedule.poll = None;\n            let before",
-            "            let before",
+            "            schedule.poll = None;\n            schedule.sources.take_next(",
+            "            schedule.sources.take_next(",
         )],
         by: By::Unit(
             "data::broadcast::tests::polls::repair_requests_stay_rate_limited_after_an_overdue_message_arrives",

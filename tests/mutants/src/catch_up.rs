@@ -134,8 +134,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["C7"],
         patches: &[(
             "core/src/data/broadcast/repair/sources.rs",
-            "const ATTEMPTS_WITHOUT_ORIGIN: u8 = 3;",
-            "const ATTEMPTS_WITHOUT_ORIGIN: u8 = 3 - 3;",
+            "self.has_delegates = is_relayed && has_delegates(",
+            "self.has_delegates = false && is_relayed && has_delegates(",
         )],
         by: By::Scenario("situations::service_returns_in_the_situations_that_have_shown_a_fault"),
     },
