@@ -345,10 +345,10 @@ impl Rounds {
                         send(env, id, Message::Accept(accept.clone()));
                     }
                 }
-            } else if path.is_sending {
-                follower.retry.postpone(env);
-            } else if let Some(attempt) = follower.retry.next_attempt(env) {
-                env.send_attempt(id, without_entries.clone(), attempt);
+            } else if !(path.is_sending && follower.retry.try_postpone(env))
+                && let Some(attempt) = follower.retry.next_attempt(env)
+            {
+                env.send_attempt_in_order(id, without_entries.clone(), attempt);
             }
         }
     }

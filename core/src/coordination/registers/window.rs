@@ -50,6 +50,10 @@ impl Window {
         self.bytes
     }
 
+    pub(super) const fn is_reduced(self) -> bool {
+        self.bytes < INITIAL_WINDOW_BYTES
+    }
+
     /// Returns the number of requests that may be pending.
     pub(super) fn capacity(self) -> usize {
         (self.bytes / COST_MIN).clamp(REGISTER_REQUESTS_MAX, REGISTER_CAPACITY_MAX)
@@ -61,9 +65,15 @@ impl Window {
         }
     }
 
+    /// Undoes the growth after a sent request has got no result. The window does not count the size of results, which
+    /// may be too much for the return path.
+    pub(super) fn on_timeout(&mut self) {
+        self.bytes = self.bytes.min(INITIAL_WINDOW_BYTES);
+    }
+
     /// Adapts the window to the result of a request that costs `cost`. `in_flight` is the cost of the other ones.
     pub(super) fn on_result(&mut self, seq: u64, cost: usize, load: Load, in_flight: impl FnOnce() -> usize) {
-        let is_reduced = self.bytes < INITIAL_WINDOW_BYTES;
+        let is_reduced = self.is_reduced();
         let bytes = match load {
             Load::Light if is_reduced || seq <= self.used_until_seq => self.bytes + cost,
             Load::Light => self.bytes,

@@ -122,6 +122,33 @@ fn busy_member_gets_enlarged_rounds_and_more_capacity() {
 
 // Rule I14.
 #[test]
+#[ignore = "long"]
+fn busy_member_repeats_its_lost_requests() {
+    let mut writers = Writers::new(&[4], 1_500, 500, Duration::from_secs(3));
+    writers.cluster.lan.limit_uplink(4, 1_000_000);
+    writers.run(3_000);
+
+    writers.cluster.lan.loss = 1;
+    let results = writers.run(8_000);
+    assert_eq!(count(&results, |result| *result == Err(RegisterError::Unknown)), 0);
+    assert!(results.len() >= 2_000, "{} results", results.len());
+}
+
+// Rule I14.
+#[test]
+fn timeout_undoes_the_growth_of_the_capacity() {
+    let mut writers = Writers::new(&[4], 200, 200, Duration::from_secs(10));
+    let capacity = |writers: &Writers| writers.cluster.lan.nodes[&4].registers().capacity();
+    writers.run(300);
+    assert!(capacity(&writers) > REGISTER_REQUESTS_MAX);
+
+    writers.cluster.lan.loss = 100;
+    writers.cluster.lan.run(11_000);
+    assert_eq!(capacity(&writers), REGISTER_REQUESTS_MAX);
+}
+
+// Rule I14.
+#[test]
 fn refused_write_has_no_effect_and_names_the_overload() {
     let mut cluster = Cluster::new();
     cluster.lan.delay = Duration::from_millis(20);

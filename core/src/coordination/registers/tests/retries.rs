@@ -11,7 +11,7 @@ use crate::base::id::NodeId;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
 use crate::coordination::registers::client::Client;
-use crate::coordination::registers::env::{Directory, Env, Limits, Output};
+use crate::coordination::registers::env::{Directory, Env, Limits, Output, RetryTimer};
 use crate::coordination::registers::handover::FailedTransfers;
 use crate::coordination::registers::message::{
     Ack, Ballot, Blob, Message, Process, Reply, Stamp, Status, Transfer,
@@ -125,6 +125,17 @@ fn state_reply_does_not_stop_the_forwarding_of_result_polls() {
         client.step(env);
     });
     assert_eq!(attempt, Attempt::Retry);
+}
+
+#[test]
+fn busy_send_queue_postpones_a_retry_only_for_a_time() {
+    let mut timer = RetryTimer::default();
+    with_env(0, |env| timer.on_sent(env));
+
+    with_env(1, |env| assert!(timer.try_postpone(env) && timer.next_attempt(env).is_none()));
+    let later = REQUEST_TIMEOUT.as_secs() / 2;
+    with_env(later, |env| assert!(!timer.try_postpone(env) && timer.next_attempt(env).is_some()));
+    with_env(later + 1, |env| assert!(timer.try_postpone(env)));
 }
 
 #[test]
