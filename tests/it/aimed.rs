@@ -1,6 +1,6 @@
 //! The aimed runs of an application test: which bugs they find, and which conditions they keep.
 
-mod bugs;
+pub(crate) mod bugs;
 
 use core::ops::Range;
 use core::time::Duration;

@@ -75,6 +75,12 @@ impl<T> Changes<T> {
         self.entries.push_back(changed);
     }
 
+    /// Evicts all changes, so that each reader that is behind must read the state again.
+    pub(crate) fn evict_all(&mut self) {
+        self.evicted = self.end().at;
+        self.entries.clear();
+    }
+
     /// Iterates over the changes after the cursor `since`.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
-//! Hidden builders, with which tests imitate earlier releases and reach limits.
+//! Hidden methods, with which tests imitate earlier releases and reach limits.
 
 use super::Node;
+use crate::api::{register, request};
 use crate::wire::Capability;
 
 impl Node {
@@ -65,6 +66,26 @@ impl Node {
     pub fn without_lock_summaries(mut self) -> Self {
         self.subsystems.upper.get_mut().drop_summaries();
         self
+    }
+
+    /// Empties the log of KV changes, as if it had overflowed.
+    #[doc(hidden)]
+    pub fn evict_kv_changes(&mut self) {
+        self.subsystems.upper.get_mut().kv.changes.evict_all();
+    }
+
+    /// Empties the log of map changes, as if it had overflowed.
+    #[doc(hidden)]
+    pub fn evict_map_changes(&mut self) {
+        self.subsystems.upper.get_mut().store.changes.evict_all();
+    }
+
+    /// Returns ids for a simulator's own results. The node counts its requests from 1, and never gets this far.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unused_request_ids(&self, number: u64) -> (register::RequestId, request::RequestId) {
+        let number = number | 1 << 62;
+        (register::RequestId(number), request::RequestId { sender: self.id(), boot: self.boot(), number })
     }
 
     /// Limits an idle node to `deleted` KV tombstones, to test what happens at that limit.

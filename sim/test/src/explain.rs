@@ -25,7 +25,7 @@ use bruit_core::{Command, MemberChange, Notice, Time};
 
 use crate::base::Index;
 use crate::base::names::print_group;
-use crate::faults::app::FIRST_LATE_REQUEST;
+use crate::faults::app::{FILLER_TOPIC, FIRST_LATE_REQUEST};
 use crate::kernel::{Check, Cluster, Happening, Violation};
 use crate::network::{BRUIT_PORT, DropReason, Fate};
 use crate::process::Process;
@@ -64,6 +64,7 @@ struct Record {
     locks: Locks,
     registers: RegisterCalls,
     link_faults: LinkFaults,
+    shows_deliveries: bool,
     leaders: BTreeSet<Index>,
     /// The number of processes that started at time zero.
     members: usize,
@@ -181,8 +182,16 @@ impl Record {
                     self.add(Some(*node), "verdict", text, vec![*node, subject], relevance);
                 }
             }
-            Happening::Notice { node, notice: Notice::Delivered { id, payload, .. } } => {
+            Happening::Notice { node, notice: Notice::Delivered { id, topic, payload, .. } } => {
                 self.messages.delivered(self.now, *node, *id, payload);
+                if self.shows_deliveries && topic != FILLER_TOPIC && id.origin != cluster.id(*node) {
+                    let text = format!(
+                        "receives the broadcast of {}{}",
+                        id.origin,
+                        timeline::describe_payload(topic, payload)
+                    );
+                    self.add(Some(*node), "delivery", text, vec![*node], Relevance::Always);
+                }
             }
             Happening::Notice { notice: Notice::StoreChanged, .. } => {}
             Happening::Notice { node, notice: Notice::KvChanged } => {
@@ -312,6 +321,11 @@ fn relevance(event: &Happening<'_>) -> Relevance {
 }
 
 impl Story {
+    /// Creates a story that also shows each delivery of a broadcast, because an application's bug can depend on its time.
+    pub(crate) fn with_deliveries() -> Self {
+        Self(Rc::new(RefCell::new(Record { shows_deliveries: true, ..Record::default() })))
+    }
+
     /// Returns the events that led to a violation in chronological order, with the violation last.
     #[must_use]
     pub fn tell(&self, violation: &Violation) -> Vec<Line> {

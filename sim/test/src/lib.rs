@@ -46,7 +46,7 @@ pub use base::{Index, Random};
 pub use faults::Preset;
 pub use kernel::{Check, Cluster, Happening, Memory, Op, Release, Sim, Violation};
 pub use network::{Delay, Link, Loss, NetworkConfig, Partition};
-pub use process::{Input, Io, Process, Spawn, Status};
+pub use process::{Input, Io, Process, RareResult, Spawn, Status};
 pub use testing::{App, Context, Hosted, check, check_with};
 
 /// The types that only hand-written runs and operations need.

@@ -11,6 +11,7 @@ pub mod foreign;
 pub(crate) mod host;
 mod io;
 pub(crate) mod queue;
+mod rare_results;
 pub(crate) mod register_clients;
 pub(crate) mod resources;
 mod spawn;
@@ -30,6 +31,8 @@ pub(crate) use io::NodeOutputs;
 #[cfg(test)]
 pub(crate) use io::is_same;
 pub use io::{Io, Note};
+pub use rare_results::RareResult;
+pub(crate) use rare_results::RareResults;
 pub use spawn::{Join, Spawn};
 pub use wall::ZERO_OFFSET_SEED;
 pub use wall::{Epochs, WallClock};

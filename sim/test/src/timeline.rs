@@ -42,10 +42,15 @@ fn nanos<S: serde::Serializer>(at: &Time, serializer: S) -> Result<S::Ok, S::Err
 impl Line {
     /// Returns whether the line describes the start of an injected fault.
     pub(crate) fn is_fault(&self) -> bool {
-        let is_repair =
-            ["has a working disk", "runs at full speed"].iter().any(|text| self.text.starts_with(text));
-        let kinds = ["crash", "signal", "pause", "move", "clone", "cut", "disk", "limit", "clock", "network"];
-        kinds.contains(&self.kind) && !is_repair
+        let kinds =
+            ["crash", "signal", "pause", "move", "clone", "cut", "disk", "limit", "clock", "network", "rare"];
+        kinds.contains(&self.kind) && !self.is_repair()
+    }
+
+    /// Returns whether the line describes the end of an injected fault.
+    pub(crate) fn is_repair(&self) -> bool {
+        matches!(self.kind, "restart" | "resume" | "heal")
+            || ["has a working disk", "runs at full speed"].iter().any(|text| self.text.starts_with(text))
     }
 }
 
@@ -141,6 +146,7 @@ pub fn line(event: &Happening<'_>, detail: Detail) -> Option<Entry> {
         Happening::NetworkChanged => Some((None, "network", "the network changes".into())),
         Happening::Notice { node, notice } => entry(*node, "notice", describe_notice(notice, detail)?),
         Happening::Noted { node, text } => entry(*node, "note", format!("notes: {text}")),
+        Happening::Injected { node, result } => entry(*node, "rare", format!("gets {result}")),
         Happening::Requested { node, number } => {
             entry(*node, "request", format!("receives request {number}"))
         }

@@ -15,14 +15,14 @@ use tokio::time::sleep;
 use crate::support::{millis, secs};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Version {
+pub(crate) enum Version {
     Buggy,
     Correct,
 }
 
 /// A fake external system, which outlives the processes.
 #[derive(Debug, Default)]
-pub(super) struct Fake<T>(Arc<Mutex<T>>);
+pub(crate) struct Fake<T>(Arc<Mutex<T>>);
 
 impl<T> Clone for Fake<T> {
     fn clone(&self) -> Self {
@@ -31,11 +31,11 @@ impl<T> Clone for Fake<T> {
 }
 
 impl<T: 'static> Fake<T> {
-    fn get(&self) -> MutexGuard<'_, T> {
+    pub(crate) fn get(&self) -> MutexGuard<'_, T> {
         self.0.lock().expect("no application panics")
     }
 
-    fn of<P: Process>(run: &Cluster<P>) -> MutexGuard<'_, T> {
+    pub(crate) fn of<P: Process>(run: &Cluster<P>) -> MutexGuard<'_, T> {
         run.shared::<Self>().get()
     }
 }

@@ -6,6 +6,7 @@ use bruit_core::Notice;
 
 use super::Driver;
 use super::queries::QueryReaders;
+use crate::platform::simulator::Simulator;
 use crate::subscriptions::messages::Messages;
 use crate::subscriptions::notices::{DriverNotice, Notices, QueueLimits};
 use crate::subscriptions::readers::Readers;
@@ -25,6 +26,19 @@ pub(super) struct Subscribers {
     pub(super) store_version: u64,
     /// The cached snapshot of the view, which may be outdated.
     pub(super) view: Option<Arc<View>>,
+}
+
+impl Subscribers {
+    /// Lets a simulator treat the queues of a broadcast's readers as full.
+    pub(super) fn lag_if_due(&mut self, notice: &DriverNotice, simulator: &dyn Simulator) {
+        if matches!(notice.node(), Some(Notice::Delivered { .. })) {
+            simulator.let_readers_lag(&mut || {
+                let dropped = self.readers.drop_oldest_before(notice);
+                self.notices_missed += dropped;
+                dropped > 0
+            });
+        }
+    }
 }
 
 impl Driver {

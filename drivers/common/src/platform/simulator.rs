@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bruit_core::{Action, Node, Slot, Time};
+use bruit_core::{Action, Command, Node, Notice, Slot, Time};
 
 use crate::base::trouble::Trouble;
 
@@ -20,6 +20,19 @@ pub trait Simulator {
     fn request_delay(&self) -> Option<Duration> {
         None
     }
+
+    /// Returns the actions with which the simulator answers a command instead of the node.
+    fn intercept(&self, _command: &Command, _node: &Node) -> Option<Vec<Action<'static>>> {
+        None
+    }
+
+    /// Returns the notice that the application gets instead of this one.
+    fn replace(&self, _notice: &Notice<'_>, _node: &mut Node) -> Option<Notice<'static>> {
+        None
+    }
+
+    /// Calls `drop_notices` if the readers must fall behind. It returns whether they have lost anything.
+    fn let_readers_lag(&self, _drop_notices: &mut dyn FnMut() -> bool) {}
 
     /// Opens the simulated state directory, and returns its contents.
     fn open_state_dir(&self) -> Vec<(Slot, Vec<u8>)>;

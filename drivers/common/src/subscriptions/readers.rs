@@ -71,6 +71,12 @@ impl Readers {
         dropped + last.sender.push(notice) + self.shorten_longest_queues()
     }
 
+    /// Drops the oldest notice of each reader that is interested in `next`, and returns how many.
+    pub(crate) fn drop_oldest_before(&self, next: &DriverNotice) -> u64 {
+        let interested = self.open.iter().filter(|reader| (reader.notice_filter)(next));
+        interested.map(|reader| u64::from(reader.sender.drop_oldest())).sum()
+    }
+
     /// Drops notices until the queues are within their common limit, and returns how many.
     fn shorten_longest_queues(&self) -> u64 {
         let mut dropped = 0;

@@ -50,7 +50,9 @@ pub(super) fn shorten(lines: Vec<Line>) -> Vec<Line> {
 /// Returns what the repetitions of a line have in common: its words, or the key of a write.
 fn pattern(line: &Line) -> Option<(String, bool)> {
     match line.kind {
-        "note" | "datagram" | "late" => Some((line.text.replace(|c: char| c.is_ascii_digit(), ""), false)),
+        "note" | "datagram" | "delivery" | "late" => {
+            Some((line.text.replace(|c: char| c.is_ascii_digit(), ""), false))
+        }
         "key" => Some((line.text.split(['"', ',']).next()?.to_owned(), is_local_write(line))),
         _ => None,
     }
@@ -79,9 +81,7 @@ fn without_routine(lines: &[Line]) -> BTreeSet<usize> {
 fn operations_and_effects(lines: &[Line], notable: &BTreeSet<usize>) -> BTreeSet<usize> {
     let mut kept = BTreeSet::new();
     for (at, line) in lines.iter().enumerate() {
-        if !line.is_fault()
-            && !matches!(line.kind, "request" | "command" | "restart" | "resume" | "heal" | "lease")
-        {
+        if !line.is_fault() && !line.is_repair() && !matches!(line.kind, "request" | "command" | "lease") {
             continue;
         }
 

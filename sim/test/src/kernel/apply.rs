@@ -179,6 +179,10 @@ impl<P: Process> Sim<P> {
             Op::ShardRequest { node, bytes, count, within } => self.send_requests(node, bytes, count, within),
             Op::CancelRequests { node } => self.cancel_requests(node),
             Op::StopIfApproved { node, within } => self.stop_if_approved(node, within),
+            Op::RareResults { node, results } => {
+                self.cluster.entries[node.get()].host.rare_results.due = results.into_iter().collect();
+                Ok(())
+            }
             Op::Upgrade => self.upgrade(),
             // The trial reads this operation from its plan.
             Op::HealQuorumFirst => Ok(()),

@@ -9,7 +9,7 @@ use bruit_core::{Answer, Command, NodeId, Notice, Rejected, Slot, Time};
 
 use crate::base::Index;
 use crate::network::{CutId, DropReason, Fate, Partition, Port};
-use crate::process::WallClock;
+use crate::process::{RareResult, WallClock};
 
 /// A trace event: something that happened in a run, such as a process start, a datagram or a notice.
 #[doc(alias = "TraceEvent")]
@@ -257,6 +257,13 @@ pub enum Happening<'a> {
         node: Index,
         /// The request.
         request: &'a RegisterRequest,
+    },
+    /// An application gets a rare result. The other events show what its node has really done.
+    Injected {
+        /// The process of the application.
+        node: Index,
+        /// The result.
+        result: RareResult,
     },
 }
 

@@ -395,6 +395,7 @@ impl<P: Process> Sim<P> {
             Output::RegisterRequested(request) => {
                 self.observe(&Happening::RegisterRequested { node, request })
             }
+            Output::Injected(result) => self.observe(&Happening::Injected { node, result: *result }),
             Output::Noted(text) => self.observe(&Happening::Noted { node, text }),
             Output::Storing { slot, serial } => {
                 self.observe(&Happening::Storing { node, slot: *slot, serial: *serial })

@@ -150,6 +150,7 @@ pub(crate) enum Output {
     Notice(Notice<'static>),
     Noted(String),
     RegisterRequested(RegisterRequest),
+    Injected(super::RareResult),
 }
 
 impl Outputs {

@@ -103,6 +103,7 @@ pub struct Host {
     pub(crate) files: Files,
     /// The random numbers of the application.
     pub(crate) random: Option<Box<Random>>,
+    pub(crate) rare_results: super::RareResults,
 }
 
 const _: () = assert!(core::mem::offset_of!(Host, tick_delay_max) <= 64);

@@ -93,6 +93,10 @@ pub(super) fn op(op: &Op) -> Vec<Op> {
         Op::Every { period, until, ops } if *period < Duration::from_secs(10) => {
             candidates.push(Op::Every { period: *period * 4, until: *until, ops: ops.clone() });
         }
+        Op::RareResults { node, results } if results.len() > 1 => {
+            let halves = results.chunks(results.len().div_ceil(2));
+            candidates.extend(halves.map(|half| Op::RareResults { node: *node, results: half.to_vec() }));
+        }
         Op::AwaitLeader { then, .. } => candidates.push(Op::clone(then)),
         Op::CrashLoop { node, count, down, up } => {
             candidates.push(Op::CrashLoop { node: *node, count: count.div_ceil(2), down: *down, up: *up });

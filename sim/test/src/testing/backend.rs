@@ -19,6 +19,8 @@ pub(super) struct SimBackend<'a> {
     /// The node's outputs that have not yet been delivered to the application.
     pub(super) outputs: &'a mut NodeOutputs,
     pub(super) effects: &'a Effects,
+    /// False while commands of `App::start` wait for the join. They have their ids, which only the node can honour.
+    pub(super) may_intercept: bool,
 }
 
 impl SimBackend<'_> {
@@ -28,13 +30,35 @@ impl SimBackend<'_> {
         self.io.drive_collecting(node, event, self.now, Some(self.outputs));
         self.effects.add_notices(self.outputs.notices.len() - queued);
 
+        for notice in self.outputs.notices.range_mut(queued..) {
+            if let Some((result, rare)) = self.io.host.rare_results.replace(notice, node) {
+                self.io.report_injection(result);
+                *notice = rare;
+            }
+        }
+
         // The application responds to its queries itself, as it does in production.
         self.io.engine.delivered_queries.clear();
+    }
+
+    /// Answers a command with a rare result, if one is due.
+    fn intercept(&mut self, command: &Command, node: &NodeSlot) -> Option<Result<Answer, Rejected>> {
+        let node = node.as_deref().filter(|_| self.may_intercept)?;
+        let rare = self.io.host.rare_results.intercept(command, node)?;
+        self.io.report_injection(rare.result);
+
+        self.effects.add_notices(rare.notice.iter().len());
+        self.outputs.notices.extend(rare.notice);
+        Some(rare.answer)
     }
 }
 
 impl Backend for SimBackend<'_> {
     fn command(&mut self, node: &mut NodeSlot, command: Command) -> Result<Answer, Rejected> {
+        if let Some(answer) = self.intercept(&command, node) {
+            return answer;
+        }
+
         if let Command::Register(request) | Command::RegisterWithin { request, .. } = &command {
             self.io.engine.outputs.record(|| Output::RegisterRequested(request.clone()));
         }

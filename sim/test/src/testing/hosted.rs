@@ -56,7 +56,7 @@ impl<A> Hosted<A> {
 
     fn drive(&mut self, event: Event<'_>, now: Time, io: &mut Io<'_>) {
         let effects = &Effects::default();
-        SimBackend { io: io.reborrow(), now, outputs: &mut self.outputs, effects }
+        SimBackend { io: io.reborrow(), now, outputs: &mut self.outputs, effects, may_intercept: false }
             .drive(&mut self.node, event);
     }
 }
@@ -83,7 +83,8 @@ impl<A: App> Hosted<A> {
         let effects = &Effects::default();
         effects.add_notices(outputs.notices.len());
 
-        let mut backend = SimBackend { io: io.reborrow(), now, outputs, effects };
+        let may_intercept = !state.has_deferred_commands();
+        let mut backend = SimBackend { io: io.reborrow(), now, outputs, effects, may_intercept };
         let mut cx = Context::new(node, &mut backend, index, now, state);
         f(app, &mut cx);
 

@@ -5,6 +5,7 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use super::extra_run::ExtraRun;
 use super::properties::{Always, Condition, Healing, Whenever, without_message};
 use crate::faults::Kind;
 use crate::kernel::{Check, Cluster, Happening};
@@ -42,6 +43,9 @@ pub(crate) struct Options<P> {
     /// Whether some runs keep an initial member down.
     pub(crate) loses_member: bool,
     pub(crate) has_aimed_runs: bool,
+    pub(crate) extra_runs: Vec<ExtraRun>,
+    /// The kinds of fault that the test has disabled, and that no extra run may add.
+    pub(super) refused_faults: Vec<Kind>,
     /// The time before the first fault. If `None`, it is derived from the configuration of the nodes.
     pub(crate) warm_up: Option<Duration>,
     pub(crate) within: Duration,
@@ -59,6 +63,8 @@ impl<P> Clone for Options<P> {
             nodes: self.nodes.clone(),
             seeds: self.seeds.clone(),
             faults: self.faults.clone(),
+            extra_runs: self.extra_runs.clone(),
+            refused_faults: self.refused_faults.clone(),
             checks: self.checks.clone(),
             finally: self.finally.clone(),
             ..*self
@@ -75,6 +81,8 @@ impl<P: Process + 'static> Options<P> {
             is_aged: false,
             loses_member: false,
             has_aimed_runs: true,
+            extra_runs: ExtraRun::ALL.to_vec(),
+            refused_faults: Vec::new(),
             warm_up,
             within: Duration::from_secs(60),
             shrink_limit: None,
@@ -92,6 +100,21 @@ impl<P: Process + 'static> Options<P> {
     pub(crate) fn set_seeds(&mut self, seeds: Range<u64>) {
         assert!(!seeds.is_empty(), "the seed range {seeds:?} is empty");
         self.seeds = seeds;
+    }
+
+    pub(crate) fn set_faults(&mut self, faults: impl IntoIterator<Item = Kind>) {
+        self.faults = faults.into_iter().collect();
+        self.extra_runs.retain(|run| !matches!(run, ExtraRun::RareResults | ExtraRun::Deployment));
+    }
+
+    pub(crate) fn remove_fault(&mut self, fault: Kind) {
+        self.faults.retain(|kind| *kind != fault);
+        self.refused_faults.push(fault);
+    }
+
+    /// The properties of an aged test may rely on its churn, whose members an addition would confuse.
+    pub(super) fn has_extra_runs(&self, run: ExtraRun) -> bool {
+        self.has_aimed_runs && !self.is_aged && self.extra_runs.contains(&run)
     }
 
     pub(crate) fn add_faults(&mut self, faults: &[Kind]) {

@@ -9,6 +9,7 @@ use bruit_core::Time;
 
 use crate::kernel::{Check, Cluster, Happening, Violation};
 use crate::process::Process;
+use crate::timeline::{self, Detail};
 
 /// A condition, which fails with a message. The message is empty if the user has given none.
 pub(crate) type Condition<P> = Arc<dyn Fn(&Cluster<P>) -> Result<(), String> + Send + Sync>;
@@ -54,15 +55,36 @@ pub(super) struct Whenever<P, W> {
     pub(super) event: Event<P, W>,
     pub(super) holds: Holds<P, W>,
     pub(super) healing: Healing,
-    /// The pending triggers, with their times.
-    pub(super) awaited: Vec<(Time, W)>,
+    pub(super) awaited: Vec<Trigger<W>>,
+}
+
+/// An event whose condition has not become true yet.
+pub(super) struct Trigger<W> {
+    at: Time,
+    /// The event's line in a timeline, if it has one.
+    entry: Option<timeline::Entry>,
+    value: W,
+}
+
+impl<W> Trigger<W> {
+    fn describe(&self) -> String {
+        match &self.entry {
+            Some((Some(node), _, text)) => format!("the event at {}: {node} {text}", self.at),
+            Some((None, _, text)) => format!("the event at {}: {text}", self.at),
+            None => format!("the event at {}", self.at),
+        }
+    }
 }
 
 impl<P: Process, W> Check<Cluster<P>> for Whenever<P, W> {
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
         let now = cluster.now();
-        if let Some(awaited) = (self.event)(happening, cluster) {
-            self.awaited.push((now, awaited));
+        if let Some(value) = (self.event)(happening, cluster) {
+            self.awaited.push(Trigger {
+                at: now,
+                entry: timeline::line(happening, Detail::Datagrams),
+                value,
+            });
             self.healing.awaited.set(self.healing.awaited.get() + 1);
         }
 
@@ -71,15 +93,15 @@ impl<P: Process, W> Check<Cluster<P>> for Whenever<P, W> {
         }
 
         let before = self.awaited.len();
-        self.awaited.retain(|(_, awaited)| !(self.holds)(awaited, cluster));
+        self.awaited.retain(|trigger| !(self.holds)(&trigger.value, cluster));
         self.healing.awaited.set(self.healing.awaited.get() + self.awaited.len() - before);
 
         let healed = self.healing.at.get();
         let is_late = |since: Time| healed.is_some_and(|healed| now > healed.max(since) + self.within);
-        match self.awaited.iter().find(|(since, _)| is_late(*since)) {
-            Some((since, _)) => {
+        match self.awaited.iter().find(|trigger| is_late(trigger.at)) {
+            Some(trigger) => {
                 let within = crate::base::span::print(self.within);
-                let text = format!("not within {within} after the event at {since}");
+                let text = format!("not within {within} after {}", trigger.describe());
                 Err(Violation::new(self.name, now, text))
             }
             None => Ok(()),

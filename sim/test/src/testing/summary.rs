@@ -108,6 +108,7 @@ impl fmt::Display for Unaimed {
 pub struct Summary {
     runs: u64,
     aimed_runs: u64,
+    extra_runs: u64,
     /// The most specific reason for which a seed has had no aimed runs.
     unaimed: Option<Unaimed>,
     situations: BTreeMap<Situation, u64>,
@@ -126,6 +127,12 @@ impl Summary {
     #[must_use]
     pub const fn aimed_runs(&self) -> u64 {
         self.aimed_runs
+    }
+
+    /// Returns the number of [extra runs](super::ExtraRun).
+    #[must_use]
+    pub const fn extra_runs(&self) -> u64 {
+        self.extra_runs
     }
 
     /// Returns the number of seeds in which the situation has occurred. Moves count only after the first
@@ -155,6 +162,10 @@ impl Summary {
 
     pub(super) const fn add_aimed_run(&mut self) {
         self.aimed_runs += 1;
+    }
+
+    pub(super) const fn add_extra_run(&mut self) {
+        self.extra_runs += 1;
     }
 
     pub(super) fn add_unaimed(&mut self, reason: Unaimed) {
@@ -197,6 +208,9 @@ impl fmt::Display for Summary {
         match self.unaimed {
             Some(reason) if self.aimed_runs == 0 => write!(f, "\n  no aimed runs: {reason}")?,
             _ => write!(f, "\n  passed aimed runs: {}", self.aimed_runs)?,
+        }
+        if self.extra_runs > 0 {
+            write!(f, "\n  passed extra runs: {}", self.extra_runs)?;
         }
         if !has_lost_member {
             write!(f, "\n  no member stayed away; `lose_a_member` tests the failover")?;

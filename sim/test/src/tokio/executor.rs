@@ -15,6 +15,7 @@ use super::machine::lock;
 
 /// The service's main function, with its error as text. As with `#[tokio::main]`, it need not be `Send`.
 pub(super) type Main = Pin<Box<dyn Future<Output = Result<(), String>>>>;
+pub(super) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The reasons for which `block_on` was woken.
 #[derive(Default)]
@@ -78,6 +79,12 @@ impl Executor {
     /// Returns whether the service has started a thread for blocking work since the last call.
     pub(super) fn take_started_thread(&self) -> bool {
         self.has_started_thread.swap(false, Ordering::Relaxed)
+    }
+
+    /// Adds a task, which starts at the next [`run`](Self::run).
+    pub(super) fn spawn(&self, new_task: impl FnOnce() -> Option<Task>) {
+        let _context = self.runtime.enter();
+        drop(new_task().map(tokio::spawn));
     }
 
     /// Advances the clock, and runs all tasks until they are idle. Returns the result of `main` if `main` has

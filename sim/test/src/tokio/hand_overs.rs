@@ -2,6 +2,7 @@
 //!
 //! Such a service is safe, so no property fails. But each of its deployments pauses those shards.
 
+use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -14,6 +15,9 @@ use super::warnings::Warnings;
 use crate::base::Index;
 use crate::kernel::{Check, Cluster, Happening, Violation};
 use crate::network::{DropReason, Fate};
+
+/// The time that a task has to return. Earlier faults can end its shard sooner than that.
+const RETURN_TIME: Duration = Duration::from_secs(1);
 
 pub(super) struct HandOvers {
     seed: u64,
@@ -35,7 +39,9 @@ impl HandOvers {
             (ShardChange::Release { .. }, _) if is_undisturbed => {
                 _ = self.requested.insert(key, cluster.now())
             }
-            (ShardChange::Lost { .. }, Some(since)) if is_undisturbed => {
+            (ShardChange::Lost { .. }, Some(since))
+                if is_undisturbed && cluster.now().since(since) >= RETURN_TIME =>
+            {
                 let (node, set, shard) = key;
                 let text = format!(
                     "failed hand-over: {node} lost shard {shard} of {} at {}, because it had not released it since \
@@ -60,12 +66,13 @@ impl Check<Cluster<Service>> for HandOvers {
             }
             Happening::Sent { fate: Fate::Dropped(DropReason::Crashed), .. } => {}
             Happening::Sent { fate: Fate::Dropped(_), .. }
+            | Happening::Injected { .. }
             | Happening::Paused { .. }
             | Happening::Crashed { .. } => self.requested.clear(),
             // The last checkpoint waits for the registers, so their failure excuses the service too.
             Happening::Handled { node } if !self.requested.is_empty() => {
                 let waits = cluster.node(*node).is_some_and(|node| node.registers().pending() > 0);
-                let is_overdue = |since: &Time| cluster.now().since(*since).as_secs() >= 1;
+                let is_overdue = |since: &Time| cluster.now().since(*since) >= RETURN_TIME;
                 self.requested.retain(|(owner, ..), since| !(waits && owner == node && is_overdue(since)));
             }
             _ => {}

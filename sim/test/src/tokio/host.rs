@@ -1,13 +1,14 @@
 //! A service's interface to its simulated host.
 
+use core::any::type_name;
 use core::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use bruit_driver::Runtime as _;
 
-use super::machine::{Machine, Output, Signal, addr_of};
-use crate::base::Index;
+use super::machine::{Machine, Output, Signal, addr_of, lock};
+use crate::base::{Index, Random};
 
 /// The number of hosts that serve as seeds.
 const SEEDS: u32 = 3;
@@ -20,6 +21,8 @@ pub struct Host {
     /// The initial size of the cluster.
     pub(super) members: u32,
     pub(super) machine: Arc<Machine>,
+    /// The random numbers of one call of the workload. They stay the same if shrinking removes other calls.
+    pub(super) request_random: Option<Arc<Mutex<Random>>>,
 }
 
 impl Host {
@@ -81,7 +84,27 @@ impl Host {
     /// Returns a random number that is derived from the seed of the run.
     #[must_use]
     pub fn random(&self) -> u64 {
-        self.machine.state().random.next_u64()
+        match &self.request_random {
+            Some(random) => lock(random).next_u64(),
+            None => self.machine.state().random.next_u64(),
+        }
+    }
+
+    /// Offers the service's entry point to the test's [`workload`](super::Test::workload), such as a handle or the
+    /// sender of a channel. Until then, the process gets no requests, as if its port were closed.
+    pub fn expose(&self, entry_point: impl Clone + Send + 'static) {
+        // A handle must not be dropped while the machine is locked.
+        let earlier = self.machine.state().entry_point.replace(Box::new(entry_point));
+        drop(earlier);
+    }
+
+    /// Returns a clone of the entry point.
+    pub(super) fn entry_point<E: Clone + 'static>(&self) -> Option<E> {
+        let state = self.machine.state();
+        let Some(entry_point) = state.entry_point.as_ref()?.downcast_ref::<E>() else {
+            panic!("the workload expects a `{}`, but `Host::expose` has got another type", type_name::<E>());
+        };
+        Some(entry_point.clone())
     }
 
     /// Adds a line to the explanation of a failure, and to [`Cluster::notes`](crate::Cluster::notes).

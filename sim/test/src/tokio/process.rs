@@ -14,7 +14,7 @@ use bruit_driver::Trouble;
 use bruit_driver::simulator::SimulatedNode;
 
 use super::environment::HostSettings;
-use super::executor::{Executor, Main};
+use super::executor::{Executor, Main, Task};
 use super::host::Host;
 use super::logs::CURRENT_STEP;
 use super::machine::{Machine, NodeState, Output, Signal, lock};
@@ -32,6 +32,8 @@ const THREAD_WARNING: &str = "the service uses `spawn_blocking` or `tokio::fs`, 
     Seconds of simulated time pass meanwhile, and runs can differ. In the test, replace that work with a fake";
 
 pub(super) type NewMain = Arc<dyn Fn(Host, &SharedState) -> Main + Send + Sync>;
+/// Creates the task of a client request, if the service has exposed its entry point.
+pub(super) type Workload = Arc<dyn Fn(Host, &SharedState) -> Option<Task> + Send + Sync>;
 
 /// The state that the processes of one run share.
 pub(super) struct World {
@@ -39,6 +41,7 @@ pub(super) struct World {
     pub(super) members: u32,
     pub(super) state: SharedState,
     pub(super) new_main: NewMain,
+    pub(super) workload: Option<Workload>,
     pub(super) step: Arc<CurrentStep>,
     /// The port that each node has bound. The simulated network has only one port per host.
     pub(super) ports: Mutex<BTreeMap<IpAddr, u16>>,
@@ -80,6 +83,10 @@ impl Service {
         }
     }
 
+    fn host(&self, index: Index) -> Host {
+        Host { index, members: self.world.members, machine: Arc::clone(&self.machine), request_random: None }
+    }
+
     fn fail(&mut self, check: &'static str, text: String) {
         let Step { at, node, .. } = self.last_step;
         self.violation.get_or_insert_with(|| Violation::new(check, at, text).at_node(node));
@@ -106,7 +113,7 @@ impl Service {
     /// before any output.
     fn start(&mut self, index: Index) {
         let world = Arc::clone(&self.world);
-        let host = Host { index, members: world.members, machine: Arc::clone(&self.machine) };
+        let host = self.host(index);
         let mut state = self.machine.state();
         state.variables = world.settings.environment(&host);
         state.request_delay_max = world.settings.request_delay_max;
@@ -116,6 +123,38 @@ impl Service {
         // The user's closure may already spawn tasks, so it must run inside the runtime.
         let main = async move { (world.new_main)(host, &world.state).await };
         self.executor = Some(Executor::new(seed, Box::pin(main)));
+    }
+
+    const fn set_time(&mut self, now: Time, io: &Io<'_>) {
+        self.now = now;
+        self.last_step = Step { node: io.me, at: io.now, ..self.last_step };
+    }
+
+    /// Calls `prepare`, runs the tasks until they are idle, and performs their I/O.
+    fn step(&mut self, now: Time, io: &mut Io<'_>, prepare: impl FnOnce(&mut Self)) {
+        self.set_time(now, io);
+        let mut state = self.machine.state();
+        state.wall_nanos =
+            io.host.wall.nanos(io.now, io.host.boots).saturating_add(self.world.settings.wall_offset_nanos);
+        state.update_disk(|| io.is_writing());
+        mem::swap(&mut state.rare_results, &mut io.host.rare_results);
+        drop(state);
+
+        self.enter(|service| {
+            prepare(service);
+            service.run_tasks(io);
+        });
+        mem::swap(&mut self.machine.state().rare_results, &mut io.host.rare_results);
+        if let Some(driver) = &self.driver {
+            let (node, wake) = driver.lend();
+            self.node = Some(node);
+            self.node_wake = wake;
+        }
+
+        self.perform_outputs(io);
+        if self.executor.is_none() && !io.is_writing() {
+            io.exit();
+        }
     }
 
     fn apply(&self, input: Input<'_>) {
@@ -142,7 +181,11 @@ impl Service {
         self.report_disk_failure(io);
 
         if let Some(result) = result {
-            if let Err(error) = result {
+            // Exiting is a valid way to handle a rare result, and a service may wrap the error in any way.
+            let is_excused = self.machine.state().has_had_rare_result;
+            if let Err(error) = result
+                && !is_excused
+            {
                 self.fail("the service returns no error", error);
             }
             self.drop_tasks();
@@ -191,6 +234,9 @@ impl Service {
         if let Some(executor) = self.executor.take() {
             executor.shut_down();
         }
+
+        let entry_point = self.machine.state().entry_point.take();
+        drop(entry_point);
     }
 
     fn perform_outputs(&mut self, io: &mut Io<'_>) {
@@ -200,6 +246,7 @@ impl Service {
                 Output::Action(Action::Send { to, bytes }) => self.send(to, &bytes, io),
                 Output::Action(action) => _ = io.act(BRUIT_PORT, iter::once(action)),
                 Output::Note(text) => io.note(text),
+                Output::Injected(result) => io.report_injection(result),
             }
         }
     }
@@ -238,32 +285,22 @@ fn explain_panic(text: String) -> String {
 
 impl Process for Service {
     fn handle(&mut self, input: Input<'_>, now: Time, io: &mut Io<'_>) {
-        self.now = now;
-        self.last_step = Step { node: io.me, at: io.now, ..self.last_step };
         if matches!(input, Input::Start) {
+            self.set_time(now, io);
             return self.start(io.me);
         }
+        self.step(now, io, |service| service.apply(input));
+    }
 
-        let mut state = self.machine.state();
-        state.wall_nanos =
-            io.host.wall.nanos(io.now, io.host.boots).saturating_add(self.world.settings.wall_offset_nanos);
-        state.update_disk(|| io.is_writing());
-        drop(state);
+    fn request(&mut self, number: u64, now: Time, io: &mut Io<'_>) {
+        let random = Random::of(io.seed, Purpose::Request, number);
+        let host = Host { request_random: Some(Arc::new(Mutex::new(random))), ..self.host(io.me) };
 
-        self.enter(|service| {
-            service.apply(input);
-            service.run_tasks(io);
+        self.step(now, io, |Self { world, executor, .. }| {
+            if let Some((executor, workload)) = executor.as_ref().zip(world.workload.as_ref()) {
+                executor.spawn(|| workload(host, &world.state));
+            }
         });
-        if let Some(driver) = &self.driver {
-            let (node, wake) = driver.lend();
-            self.node = Some(node);
-            self.node_wake = wake;
-        }
-
-        self.perform_outputs(io);
-        if self.executor.is_none() && !io.is_writing() {
-            io.exit();
-        }
     }
 
     fn next_wake(&self) -> Option<Time> {

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use super::environment::HostSettings;
 use super::hand_overs::HandOvers;
 use super::logs;
-use super::process::{NewMain, NoServiceFails, Service, World};
+use super::process::{NewMain, NoServiceFails, Service, Workload, World};
 use super::warnings::Warnings;
 use super::watchdog::Watchdog;
 use crate::faults::{Kind, Plan, app};
@@ -29,6 +29,7 @@ pub(super) struct ServiceTest {
     pub(super) options: Options<Service>,
     pub(super) step_limit: Duration,
     pub(super) settings: HostSettings,
+    pub(super) workload: Option<Workload>,
     warnings: Arc<Warnings>,
     new_state: NewState,
     new_main: NewMain,
@@ -43,6 +44,7 @@ impl ServiceTest {
             options,
             step_limit: Duration::from_secs(10),
             settings: HostSettings::default(),
+            workload: None,
             warnings: Arc::default(),
             new_state,
             new_main,
@@ -80,7 +82,7 @@ impl ServiceTest {
 
 impl Target<Service> for ServiceTest {
     fn plan(&self, seed: u64) -> Plan {
-        let mut plan = app::generate(seed, &self.options.nodes, &self.options.faults, false);
+        let mut plan = app::generate(seed, &self.options.nodes, &self.options.faults, self.has_workload());
         app::adapt_to_locks(&mut plan);
         if self.options.is_aged {
             app::age_service(&mut plan);
@@ -98,6 +100,7 @@ impl Target<Service> for ServiceTest {
             members: plan.nodes,
             state: state.clone(),
             new_main: Arc::clone(&self.new_main),
+            workload: self.workload.clone(),
             step: self.watchdog.add_run(),
             ports: Mutex::default(),
             settings: self.settings.clone(),
@@ -110,6 +113,10 @@ impl Target<Service> for ServiceTest {
         sim.sends_commands = false;
         sim.crashed = Some(Vec::new());
         sim
+    }
+
+    fn has_workload(&self) -> bool {
+        self.workload.is_some()
     }
 
     fn nondeterminism_message(&self) -> String {

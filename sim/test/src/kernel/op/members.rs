@@ -84,6 +84,7 @@ impl Op {
             | Self::ShardWeight { node, .. }
             | Self::ShardRequest { node, .. }
             | Self::CancelRequests { node }
+            | Self::RareResults { node, .. }
             | Self::StopIfApproved { node, .. }
             | Self::Expect {
                 that: Assertion::Holds { node, .. } | Assertion::Leads(node) | Assertion::Votes(node),

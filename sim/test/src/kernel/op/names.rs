@@ -110,4 +110,5 @@ names! {
     Depart => "depart",
     CancelRequests => "cancel-requests",
     StopIfApproved => "stop-if-approved",
+    RareResults => "rare-results",
 }
