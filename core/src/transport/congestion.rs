@@ -100,6 +100,7 @@ pub(crate) struct Path {
     polls: u8,
     /// The start of the current wait for the receiver: its last echo, or the first marker after that.
     progress_at: Time,
+    echoed_at: Option<Time>,
     sent_at: Time,
     /// The time at which pacing allows the next datagram.
     resumes_at: Time,
@@ -204,6 +205,10 @@ impl Path {
     /// Returns how long this path has been waiting for the echo of a marker.
     pub(crate) const fn silence(&self, now: Time) -> Duration {
         if self.awaits_marker_echo() { now.since(self.progress_at) } else { Duration::ZERO }
+    }
+
+    pub(crate) fn has_recent_echo(&self, now: Time) -> bool {
+        self.polls < OUTAGE_POLLS && self.echoed_at.is_some_and(|at| now.since(at) < SILENCE_MAX)
     }
 
     pub(crate) fn is_unreachable(&self, now: Time) -> bool {
@@ -418,6 +423,7 @@ impl Path {
         self.echoed_end = self.echoed_end.max(echoed_number + 1);
         self.polls = 0;
         self.progress_at = now;
+        self.echoed_at = Some(now);
         Some(Echo { round_trip, lost })
     }
 

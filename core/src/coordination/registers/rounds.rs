@@ -18,6 +18,8 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::transport::congestion::INITIAL_WINDOW_BYTES;
 
+/// A path is idle for a round trip after each round. With only one window, it would be idle for half of the time.
+const WINDOWS_PER_ROUND: usize = 2;
 /// The space for entries in one `Accept`. The largest write with its fence changes just fits.
 const ACCEPT_ENTRY_BYTES: usize = 1_000;
 /// The approximate overhead of a datagram with an `Accept`.
@@ -48,8 +50,10 @@ struct Follower {
 }
 
 impl Follower {
-    fn bytes_in_flight(&self) -> usize {
-        self.in_flight.iter().map(|(_, bytes)| bytes).sum()
+    /// Returns the unacknowledged bytes, except for those of the latest round. All replicas but the fastest still have
+    /// that round in flight when the next one starts.
+    fn backlog_bytes(&self) -> usize {
+        self.in_flight.iter().rev().skip(1).map(|(_, bytes)| bytes).sum()
     }
 }
 
@@ -284,7 +288,8 @@ impl Rounds {
             if env.reachable_boot(*id).is_some_and(|boot| !self.has_refused(*id, boot)) {
                 let window = env.path(*id).window;
                 windows.push(window);
-                room_of_all = room_of_all.min(window.saturating_sub(follower.bytes_in_flight()));
+                room_of_all =
+                    room_of_all.min((window * WINDOWS_PER_ROUND).saturating_sub(follower.backlog_bytes()));
             }
         }
 
@@ -330,7 +335,7 @@ impl Rounds {
             // The majority sets the pace, so a slower replica is skipped while its window is full.
             let path = env.path(id);
             if follower.sent_ticket < ticket
-                && follower.bytes_in_flight() < path.window.max(INITIAL_WINDOW_BYTES)
+                && follower.backlog_bytes() < path.window.max(INITIAL_WINDOW_BYTES)
             {
                 follower.sent_ticket = ticket;
                 follower.in_flight.push_back((ticket, bytes));

@@ -12,6 +12,8 @@ use crate::base::time::Time;
 use crate::data::source_trials::SourceTrials;
 use crate::transport::context::Ctx;
 
+/// A response is slow if it takes this many probe intervals. A trial can be much slower, and delays its source's writes.
+const SLOW_PERIODS: u32 = 4;
 /// The first pause between two trials, in the time of a slow response. Each change of the source restarts a pass.
 const PAUSE_RESPONSES: u32 = 8;
 /// The sync returns to the previous source only if that was this many times as fast.
@@ -54,7 +56,7 @@ impl SourceComparison {
             return (time > previous_time * RETURN_FACTOR && previous != from).then_some(previous);
         }
 
-        let is_slow = time >= cx.config.membership.probe_interval;
+        let is_slow = time >= cx.config.membership.probe_interval * SLOW_PERIODS;
         let alternative = self.alternative.filter(|id| is_slow && *id != from)?;
         if !self.trials.try_start(time * PAUSE_RESPONSES, cx.now) {
             return None;
@@ -95,7 +97,7 @@ mod tests {
     fn faster_source_continues_after_a_trial() {
         assert_eq!(sources([0, 8]), [0; 6]);
         assert_eq!(sources([8, 0]), [0, 1, 1, 1, 1, 1]);
-        assert_eq!(sources([2, 2]), [0, 1, 1, 1, 1, 1]);
-        assert_eq!(sources([2, 8]), [0, 1, 0, 0, 0, 0]);
+        assert_eq!(sources([4, 4]), [0, 1, 1, 1, 1, 1]);
+        assert_eq!(sources([4, 9]), [0, 1, 0, 0, 0, 0]);
     }
 }

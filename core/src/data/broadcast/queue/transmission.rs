@@ -32,10 +32,12 @@ pub(crate) struct TransferPath {
     pub(crate) window: usize,
     /// Whether transfers are queued, and the member still reports their arrival.
     pub(crate) is_sending: bool,
+    /// Whether the member has recently reported an arrival, so that the direct link works in both directions.
+    pub(crate) delivers: bool,
 }
 
 impl TransferPath {
-    pub(crate) const UNUSED: Self = Self { window: INITIAL_WINDOW_BYTES, is_sending: false };
+    pub(crate) const UNUSED: Self = Self { window: INITIAL_WINDOW_BYTES, is_sending: false, delivers: false };
 }
 
 /// The register messages of one datagram of a transfer.
