@@ -155,7 +155,8 @@ fn first_with(test: Test<Sender>, is_event: fn(&Happening<'_>, Time) -> bool) ->
 
 #[test]
 fn rare_results_spare_the_first_broadcast_and_end_with_the_faults() {
-    let is_injected = |event: &Happening<'_>, _| matches!(event, Happening::Injected { result: RareResult::Busy, .. });
+    let is_injected =
+        |event: &Happening<'_>, _| matches!(event, Happening::Injected { result: RareResult::Busy, .. });
     let failure = first_with(senders(), is_injected).expect("a later broadcast is rejected");
     assert!(failure.violation.text.ends_with("n1 gets `Busy` for a broadcast or a KV delete"), "{failure}");
 

@@ -52,6 +52,13 @@ impl Bruit {
         })
     }
 
+    /// Returns for how long no run of each new schedule can have started. For the agent.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn uncontested_standbys(&self) -> Vec<(String, Duration)> {
+        self.shared.lock().uncontested_standbys().map(|(name, time)| (name.to_owned(), time)).collect()
+    }
+
     /// Queues for a lock as the task of a schedule does. For the agent.
     #[doc(hidden)]
     pub fn lock_as_standby(&self, name: &str) -> Result<Lock, Rejected> {

@@ -40,11 +40,11 @@ exemptions! {
         /// The member has resumed from a snapshot, so its copy shares the boot of its original.
         ResumedSnapshot: "A process that resumes from a memory snapshot shares its boot with the original",
         /// A leader or the author of a forced roster reports no generation, while that roster has not reached all members.
-        OldReleaseLeader: "All voters must run 0.1.3 or later",
+        OldReleaseLeader: "Earlier releases [lack fixes of the exclusion]",
         /// A leader reports no generation, and a forced roster has started another one.
-        OldReleaseToken: "All voters must run 0.1.3 or later",
+        OldReleaseToken: "Earlier releases [lack fixes of the exclusion]",
         /// A member whose release predates generations follows the same roster (rule E17).
-        OldReleaseRoster: "All voters must run 0.1.3 or later",
+        OldReleaseRoster: "Earlier releases [lack fixes of the exclusion]",
         /// The receiver's release predates queries.
         OldReleaseQuery: "A release without queries delivers a query as a broadcast",
         /// A pause or a late tick has delayed the notice of a lost shard.

@@ -1,6 +1,7 @@
 //! Schedules under faults. The jobs check the guarantee themselves, against a log that all processes share.
 
 mod defects;
+mod first_run;
 mod jobs;
 
 use std::error::Error;

@@ -94,9 +94,9 @@ spec:
             - { name: gossip, containerPort: 7946, protocol: UDP }
             - { name: metrics, containerPort: 7980 }
           # Set no CPU limit, because throttling delays probes and lease renewals. Every member holds the whole KV
-          # store and all member maps, so raise the memory with your data.
+          # store and all member maps, and this memory suffices for a full KV store. Raise it for large maps.
           resources:
-            requests: { cpu: 100m, memory: 128Mi }
+            requests: { cpu: 100m, memory: 256Mi }
           readinessProbe:
             exec: { command: ["bruit", "health"] }
             periodSeconds: 10
@@ -191,7 +191,7 @@ spec:
             - { name: gossip, containerPort: 7946, protocol: UDP }
             - { name: metrics, containerPort: 7980 }
           resources:
-            requests: { cpu: 100m, memory: 128Mi }
+            requests: { cpu: 100m, memory: 256Mi }
           # The application starts as soon as the control socket responds, even without a quorum.
           startupProbe:
             exec: { command: ["bruit", "info"] }

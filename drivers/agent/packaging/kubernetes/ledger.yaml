@@ -49,7 +49,7 @@ spec:
             - { name: gossip, containerPort: 7946, protocol: UDP }
             - { name: http, containerPort: 8080 }
           resources:
-            requests: { cpu: 100m, memory: 128Mi }
+            requests: { cpu: 100m, memory: 256Mi }
           # Do not use /health for liveness: it fails without a quorum, which a restart does not fix.
           readinessProbe:
             httpGet: { path: /health, port: http }

@@ -50,12 +50,15 @@ fn stem(cluster: &str, name: &str, max: usize) -> String {
     shortened(&stem, max)
 }
 
-/// Creates the directory, and checks that only this user can access it. Otherwise another user could
-/// intercept requests.
+/// Creates the directory, and checks that it is private.
 fn create_private_dir(dir: &Path) -> Result<(), String> {
     let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
     created.map_err(|error| error.to_string())?;
+    check_private(dir)
+}
 
+/// Checks that only this user can access a directory. Otherwise another user could intercept requests.
+fn check_private(dir: &Path) -> Result<(), String> {
     let metadata = fs::symlink_metadata(dir).map_err(|error| error.to_string())?;
     if !metadata.is_dir() || metadata.uid() != rustix::process::getuid().as_raw() {
         return Err("the directory is not owned by this user".to_owned());
@@ -92,8 +95,22 @@ pub(crate) fn socket_for_job(control: PathBuf) -> PathBuf {
     if is_socket && check_socket_path_len(&absolute).is_ok() { absolute } else { control }
 }
 
+/// Returns the sockets in the directory, unless another user could have put them there.
+pub(crate) fn trusted_sockets() -> Result<Vec<PathBuf>, Failure> {
+    // The check follows the listing, so that nobody can create the directory in between.
+    let sockets = sockets();
+    let dir = directory();
+    match check_private(&dir) {
+        Err(reason) if !sockets.is_empty() => Err(Failure::Refused(format!(
+            "cannot trust the sockets in {}: {reason}; name the agent's socket with --control PATH",
+            dir.display()
+        ))),
+        Ok(()) | Err(_) => Ok(sockets),
+    }
+}
+
 /// The sockets in the directory, sorted by name.
-pub(crate) fn sockets() -> Vec<PathBuf> {
+fn sockets() -> Vec<PathBuf> {
     let entries = fs::read_dir(directory()).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut sockets: Vec<_> =
         entries.filter(|path| path.extension().is_some_and(|suffix| suffix == "sock")).collect();
@@ -115,16 +132,16 @@ pub(crate) fn find_with_plus_separator(path: &Path) -> Option<PathBuf> {
 }
 
 /// Returns the default sockets of all agents with this member name, at most one per cluster.
-pub(crate) fn member_sockets(name: &Path) -> Vec<PathBuf> {
+pub(crate) fn member_sockets(name: &Path) -> Result<Vec<PathBuf>, Failure> {
     let Some(name) = name.to_str().filter(|name| !name.is_empty() && !name.contains('/')) else {
-        return Vec::new();
+        return Ok(Vec::new());
     };
 
     let has_name = |socket: &PathBuf| {
         let stem = socket.file_stem().and_then(|stem| stem.to_str());
         stem.and_then(|stem| stem.strip_suffix(name)).is_some_and(|rest| rest.ends_with(['-', '+']))
     };
-    sockets().into_iter().filter(has_name).collect()
+    Ok(trusted_sockets()?.into_iter().filter(has_name).collect())
 }
 
 /// Ignores the error that some systems return when a timeout is set on a disconnected socket. The data that

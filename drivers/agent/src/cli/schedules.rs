@@ -36,6 +36,9 @@ pub(crate) struct ScheduleArgs {
     /// The task of an internal process.
     #[arg(long, hide = true, ignore_case = true, overrides_with = "role")]
     pub(crate) role: Option<ScheduleRole>,
+    /// For an internal process, the time at which `bruit schedule` has started, in seconds since 1970.
+    #[arg(long, hide = true, overrides_with = "started")]
+    pub(crate) started: Option<u64>,
     /// The command to run, with its arguments.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,

@@ -27,13 +27,14 @@ pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Connects to the given socket. By default, connects to this user's only running agent.
 pub(crate) fn connect(control: Option<PathBuf>) -> Result<UnixStream, Failure> {
     let Some(path) = control else {
-        return connect_unique(&paths::sockets(), "this user is running several agents")?.ok_or_else(|| {
-            Failure::NoAgent(format!(
-                "no running agent of this user found in {}; if the agent uses --control, pass the same \
+        return connect_unique(&paths::trusted_sockets()?, "this user is running several agents")?
+            .ok_or_else(|| {
+                Failure::NoAgent(format!(
+                    "no running agent of this user found in {}; if the agent uses --control, pass the same \
                  option here",
-                paths::directory().display()
-            ))
-        });
+                    paths::directory().display()
+                ))
+            });
     };
 
     paths::check_socket_path_len(&path)?;
@@ -43,7 +44,7 @@ pub(crate) fn connect(control: Option<PathBuf>) -> Result<UnixStream, Failure> {
     // `--control` also accepts a member name.
     stream.or_else(|error| {
         let ambiguity_error = format!("several agents have the name {}", path.display());
-        connect_unique(&paths::member_sockets(&path), &ambiguity_error)?.ok_or_else(|| {
+        connect_unique(&paths::member_sockets(&path)?, &ambiguity_error)?.ok_or_else(|| {
             let advice = if error.kind() == io::ErrorKind::NotFound {
                 "; the agent logs its socket path at startup"
             } else {

@@ -12,6 +12,7 @@ use bruit_udp::core::quorum::RosterChange;
 use bruit_udp::core::{Broadcast, Command, Field, MemberState, Node, NodeId, Readiness, Rejected};
 use bruit_udp::{Bruit, ElectionMode, Leadership, RegisterRequest, Retire};
 
+use crate::base::duration::millis;
 use crate::base::failure::error_chain;
 use crate::base::format::state_name;
 use crate::base::label::node_label;
@@ -138,6 +139,8 @@ impl RequestHandler {
             }
             Request::Info {} => {
                 let mut info = bruit.read(|node| InfoView::of(node, bruit.clock().now()));
+                let standbys = bruit.uncontested_standbys().into_iter();
+                info.uncontested_ms = standbys.map(|(name, time)| (name, millis(time))).collect();
                 info.health = info.health.with_warnings(&self.health_warnings());
                 Ok(Reply::Info(Box::new(info)))
             }

@@ -383,3 +383,35 @@ fn joining_a_silent_seed_is_an_error_only_if_wait_is_set() {
     let json: Value = serde_json::from_slice(&waited.stdout).expect("JSON");
     assert_eq!((waited.status.code(), &json["done"]["seeds"][0]["seed"]), (Some(1), &addr.into()));
 }
+
+#[test]
+fn commands_refuse_a_default_directory_that_others_can_write() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let runtime = tempfile::tempdir().expect("a directory");
+    let dir = runtime.path().join("bruit");
+    let members = |args: &[&str]| {
+        bruit()
+            .arg("members")
+            .args(args)
+            .env("XDG_RUNTIME_DIR", runtime.path())
+            .output()
+            .expect("the command runs")
+    };
+    assert!(!members(&[]).status.success() && !dir.exists());
+
+    std::fs::create_dir(&dir).expect("a directory");
+    let agent = Agent::start(&dir, "test-a", &[]);
+    for (mode, is_trusted) in [(0o700, true), (0o777, false)] {
+        std::fs::set_permissions(&dir, std::fs::Permissions::from_mode(mode)).expect("the directory exists");
+        for args in [&[][..], &["--control", "a"]] {
+            let output = members(args);
+            assert_eq!(output.status.success(), is_trusted);
+            assert_eq!(
+                String::from_utf8_lossy(&output.stderr).contains("cannot trust the sockets"),
+                !is_trusted
+            );
+        }
+        agent.cli_ok(&["members"]);
+    }
+}

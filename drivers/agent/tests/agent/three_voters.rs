@@ -82,9 +82,10 @@ impl Hosts {
         std::fs::remove_dir_all(self.dir.path().join(name)).expect("the directory exists");
     }
 
-    /// Runs the shell blocks under a heading of the page.
+    /// Runs the shell blocks under a heading of the page, or of the one on recovery.
     fn follow(&mut self, heading: &str) {
-        let page = std::fs::read_to_string(format!("{DOCS}/three-voters.md")).expect("the page exists");
+        let read = |name| std::fs::read_to_string(format!("{DOCS}/{name}.md")).expect("the page exists");
+        let page = read("three-voters") + "\n## " + &read("recovery");
         let section = page.split("\n## ").find(|section| section.lines().next() == Some(heading));
         let blocks = section.expect("the page has the heading").split("```sh\n").skip(1);
 
@@ -194,6 +195,22 @@ fn survivor_recovers_from_two_lost_disks_while_it_runs() {
     hosts.destroy("c");
 
     hosts.follow("Recover from a lost majority");
+    hosts.assert_value("first");
+}
+
+#[test]
+fn cluster_is_founded_again_after_the_loss_of_every_voters_disk() {
+    let mut hosts = started();
+    hosts.shell("bruit register export > registers.jsonl && bruit kv export > kv.jsonl");
+    for voter in VOTERS {
+        hosts.destroy(voter);
+    }
+
+    hosts.admin().signal("KILL");
+    hosts.follow("Loss of every voter's disk");
+    hosts.start_admin();
+    hosts.check();
+    hosts.shell("bruit register import registers.jsonl && bruit kv import kv.jsonl");
     hosts.assert_value("first");
 }
 

@@ -10,6 +10,13 @@ use nix::sys::termios::{Termios, tcgetattr};
 
 use crate::support::{Agent, KillOnDrop, bruit, signal, wait_until};
 
+fn start_top(agent: &Agent, terminal: &File) -> Child {
+    let stdio = || Stdio::from(terminal.try_clone().expect("a copy"));
+    let mut top = bruit();
+    top.args(["top", "--control"]).arg(&agent.control).env("TERM", "xterm");
+    top.stdin(stdio()).stdout(stdio()).stderr(stdio()).spawn().expect("the process runs")
+}
+
 /// A pseudo-terminal with 80 columns, and its captured output.
 struct Terminal {
     master: File,
@@ -38,10 +45,7 @@ impl Terminal {
     }
 
     fn top(&self, agent: &Agent) -> Child {
-        let stdio = || Stdio::from(self.slave.try_clone().expect("a copy"));
-        let mut top = bruit();
-        top.args(["top", "--control"]).arg(&agent.control).env("TERM", "xterm");
-        top.stdin(stdio()).stdout(stdio()).stderr(stdio()).spawn().expect("the process runs")
+        start_top(agent, &self.slave)
     }
 
     fn settings(&self) -> Termios {
@@ -111,4 +115,23 @@ fn top_keeps_working_across_an_outage_of_the_agent() {
     signal(&top.0, "INT");
     assert_eq!(top.0.wait().expect("the process exits").code(), Some(0));
     assert_eq!(terminal.settings(), before, "a signal from elsewhere restores the terminal as well");
+}
+
+#[test]
+fn top_exits_when_its_terminal_closes() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let agent = Agent::start(dir.path(), "a", &[]);
+    agent.wait_member("up", "a");
+
+    // The descriptors of `openpty` are inherited, and a copy is not.
+    let pty =
+        openpty(&Winsize { ws_row: 24, ws_col: 80, ws_xpixel: 0, ws_ypixel: 0 }, None).expect("a terminal");
+    let mut master = File::from(pty.master.try_clone().expect("a copy"));
+    drop(pty.master);
+    let slave = File::from(pty.slave);
+    let top = Mutex::new(KillOnDrop(start_top(&agent, &slave)));
+    assert!(master.read(&mut [0; 64]).is_ok_and(|len| len > 0));
+
+    drop(master);
+    wait_until("the exit", || top.lock().expect("not poisoned").0.try_wait().expect("the process exists"));
 }

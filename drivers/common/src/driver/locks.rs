@@ -312,7 +312,12 @@ impl Driver {
             Terms::Ttl(ttl) => Command::LockFor { name: name.to_owned(), ttl },
             Terms::Singleton => Command::LockAsStandby(name.to_owned()),
         };
-        self.run_lock_command(command, name, out)
+        self.run_lock_command(command, name, out)?;
+
+        if matches!(terms, Terms::Singleton) {
+            self.standbys.on_requested(name, &self.node);
+        }
+        Ok(())
     }
 
     fn unlock(&mut self, name: &str, out: &mut Outbox) {

@@ -33,6 +33,7 @@ pub(crate) struct Monitoring {
     pub(crate) voters: Vec<String>,
     pub(crate) counters: EventCounters,
     pub(crate) warnings: RecentWarnings,
+    pub(crate) socket_warnings: Vec<HealthWarning>,
     changes: WarningChanges,
     pub(super) schedules: ExportedSchedules,
     /// The cause of the stop, if a notice has announced one.
@@ -99,6 +100,7 @@ impl Driver {
         let dir = self.store.as_ref().and_then(|store| store.dir.as_ref());
         warnings.extend(dir.is_some_and(|dir| dir.has_register_archive()).then(health::register_archive));
         warnings.extend(self.runtime_blocked_for().map(health::blocked_runtime));
+        warnings.extend(self.monitoring.socket_warnings.iter().cloned());
         warnings
     }
 

@@ -56,6 +56,7 @@ impl Driver {
     /// as well as the library's own tasks.
     pub(super) fn record_schedule(&mut self, key: &str, value: &[u8]) {
         let Some(status) = ScheduleStatus::read(key, value) else { return };
+        self.standbys.on_record(&status.name);
 
         // Forgetting at each new name bounds the table by the number of locks that a member can hold.
         let mut held = std::mem::take(&mut self.monitoring.schedules.held);

@@ -38,6 +38,14 @@ macro_rules! schedule_items {
             singleton.is_asked_to_yield(&singleton.shared().lock())
         }
 
+        fn started_at(&self) -> Option<Duration> {
+            Some(self.lock.inner.singleton().started_at())
+        }
+
+        fn uncontested_for(&self) -> Duration {
+            self.lock.inner.singleton().uncontested_for()
+        }
+
         fn warn(&self, text: &str) {
             self.lock.inner.singleton().shared().warn_of_schedule(text);
         }

@@ -5,6 +5,7 @@
 //! never blocks other threads.
 
 mod discovery;
+mod group_sends;
 mod keys;
 mod reported;
 mod shutdown;
@@ -89,6 +90,7 @@ pub struct Shared<W> {
     current_peers: Mutex<Option<Vec<SocketAddr>>>,
     /// The earliest time at which the cause of a send error is investigated again.
     next_diagnosis: Mutex<Time>,
+    group_sends: Mutex<group_sends::GroupSends>,
     stop: AtomicBool,
     send_errors: AtomicU64,
     receive_errors: AtomicU64,
@@ -127,6 +129,7 @@ impl<W: WakeUp> Shared<W> {
             reported_errors: Mutex::default(),
             current_peers: Mutex::default(),
             next_diagnosis: Mutex::default(),
+            group_sends: Mutex::default(),
             stop: AtomicBool::new(false),
             send_errors: AtomicU64::new(0),
             receive_errors: AtomicU64::new(0),
@@ -355,7 +358,7 @@ impl<W: WakeUp> Shared<W> {
             if batched.contains(&to) && socket.send_batch(&batch) {
                 continue;
             }
-            for error in batch.parts().filter_map(|bytes| socket.send(to, bytes).err()) {
+            for error in batch.parts().filter_map(|bytes| self.send(socket, to, bytes).err()) {
                 self.send_errors.fetch_add(1, Ordering::Relaxed);
                 if error.kind() != io::ErrorKind::WouldBlock {
                     result = Err(error);
@@ -363,6 +366,20 @@ impl<W: WakeUp> Shared<W> {
             }
         }
         result
+    }
+
+    fn send(&self, socket: &NodeSocket, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
+        let result = socket.send(to, bytes);
+        if to.ip().is_multicast() {
+            lock(&self.group_sends).record(to, &result, self.clock.now());
+        }
+        result
+    }
+
+    /// Passes the warnings about the socket to the driver, which reports them with its own.
+    pub(crate) fn update_socket_warnings(&self) {
+        let warnings = lock(&self.group_sends).warning().into_iter().collect();
+        self.lock().monitoring.socket_warnings = warnings;
     }
 
     /// Diagnoses a send error: the host may have lost the node's address, or its route for one address

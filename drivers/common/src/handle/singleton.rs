@@ -33,6 +33,8 @@ pub struct SingletonUse<W: WakeUp> {
     lease: Duration,
     ttl: Duration,
     yielding: Yielding,
+    /// The wall clock at the creation.
+    started_at: Duration,
     state: Mutex<State>,
 }
 
@@ -84,6 +86,7 @@ impl<W: WakeUp> SingletonUse<W> {
             return Err(Rejected::Oversized { what: Field::Name, len: name.len(), max: KEY_BYTES_MAX });
         }
 
+        let started_at = shared.lock().read_wall_clock();
         let driver = shared.lock();
         if driver.is_stopped() || driver.is_leaving() {
             return Err(if driver.is_stopped() { Rejected::Stopped } else { Rejected::Leaving });
@@ -96,6 +99,7 @@ impl<W: WakeUp> SingletonUse<W> {
             lease: election.lease,
             ttl: election.lock_ttl(),
             yielding,
+            started_at,
             state: Mutex::new(State { warn_at, ..State::default() }),
         }))
     }
@@ -134,6 +138,22 @@ impl<W: WakeUp> SingletonUse<W> {
     #[must_use]
     pub fn wall_clock(&self) -> Duration {
         self.shared.lock().read_wall_clock()
+    }
+
+    /// Returns the wall clock at the creation of this singleton.
+    #[must_use]
+    pub const fn started_at(&self) -> Duration {
+        self.started_at
+    }
+
+    /// Returns for how long no run of this singleton's schedule can have started.
+    #[must_use]
+    pub fn uncontested_for(&self) -> Duration {
+        let driver = self.shared.lock();
+        driver
+            .uncontested_standbys()
+            .find(|(name, _)| *name == self.name)
+            .map_or(Duration::ZERO, |(_, time)| time)
     }
 
     /// Logs a routine event of the task.

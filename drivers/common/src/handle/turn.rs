@@ -169,6 +169,7 @@ impl<W: WakeUp> Turn<W> {
             && let Some(socket) = self.shared.open_socket()
         {
             self.group_renewal.renew(&socket, now);
+            self.shared.update_socket_warnings();
         }
     }
 

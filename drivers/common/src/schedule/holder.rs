@@ -27,6 +27,15 @@ pub trait Holder: Sync {
     fn should_yield(&self) -> bool {
         false
     }
+    /// Returns the wall clock at the start of this process's schedule, if it is known.
+    fn started_at(&self) -> Option<Duration> {
+        None
+    }
+    /// Returns for how long this member has held the lock or seen that nobody did, without having read a record. No
+    /// run can have started in that time.
+    fn uncontested_for(&self) -> Duration {
+        Duration::ZERO
+    }
     /// Logs an event.
     fn log(&self, event: &str, text: &str);
     /// Logs a warning.

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::fmt;
+use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bruit_core::limits::KEY_BYTES_MAX;
@@ -14,6 +15,14 @@ use crate::base::text::shortened;
 const DEFAULT_ATTEMPTS: u32 = 3;
 /// A longer rule is stored with a hash in place of its end, so that every record fits into a register.
 const RULE_BYTES_MAX: usize = 200;
+
+/// The mean lengths of a month and of a year, which the parser of durations uses.
+const DRIFTING_UNITS: [Seconds; 2] = [2_630_016, 31_557_600];
+static DRIFT_WARNING: LazyLock<[String; 1]> = LazyLock::new(|| {
+    ["the period drifts: a month counts as 30.44 days and a year as 365.25, so the day and the time of the runs change; \
+      use an expression such as @monthly or @yearly"
+        .to_owned()]
+});
 
 /// When a job runs, and how often it is retried. Pass it to `spawn_schedule` on every member that may run the
 /// job.
@@ -107,6 +116,9 @@ impl Schedule {
     #[must_use]
     pub fn warnings(&self) -> &[String] {
         match &self.rule {
+            Rule::Every(period) if DRIFTING_UNITS.iter().any(|unit| period.is_multiple_of(*unit)) => {
+                &*DRIFT_WARNING
+            }
             Rule::Every(_) => &[],
             #[cfg(feature = "cron")]
             Rule::Cron(cron) => &cron.warnings,

@@ -20,14 +20,15 @@ pub(super) enum Step {
     ClockBehind(Seconds),
 }
 
-pub(super) fn step(schedule: &Schedule, stored: Option<&Record>, now: Seconds) -> Step {
+/// Returns the first record of a schedule, which does not catch up on the times until `since`.
+pub(super) fn first_record(schedule: &Schedule, since: Seconds, now: Seconds) -> Record {
+    let next = schedule.after(since);
+    let empty = Record { format: FORMAT, offset: schedule.offset_at(next), ..Record::default() };
+    Record { rule: schedule.rule_text(), next, success_due: next, written: now, ..empty }
+}
+
+pub(super) fn step(schedule: &Schedule, old: &Record, now: Seconds) -> Step {
     let rule = schedule.rule_text();
-    let Some(old) = stored else {
-        // A new schedule does not catch up on the times before its creation.
-        let next = schedule.after(now);
-        let empty = Record { format: FORMAT, offset: schedule.offset_at(next), ..Record::default() };
-        return Step::Store(Record { rule, next, success_due: next, written: now, ..empty });
-    };
     if now + CLOCK_TOLERANCE < old.written {
         return Step::ClockBehind(old.written - now);
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bruit_core::registers::RegisterRequest;
 
 use super::record::{Record, Seconds};
-use super::step::{Step, after_stop, requested_claim, step};
+use super::step::{Step, after_stop, first_record, requested_claim, step};
 use super::*;
 
 #[cfg(feature = "cron")]
@@ -23,27 +23,24 @@ fn every(period: Seconds) -> Schedule {
 
 /// Returns the record of a daily schedule that was created at noon.
 fn created() -> Record {
-    let Step::Store(record) = step(&every(DAY), None, NOON) else { panic!("a new schedule must not run") };
-    record
+    first_record(&every(DAY), NOON, NOON)
 }
 
 #[track_caller]
 fn claimed(schedule: &Schedule, record: &Record, now: Seconds) -> Record {
-    let Step::Run(claim) = step(schedule, Some(record), now) else { panic!("no run starts") };
+    let Step::Run(claim) = step(schedule, record, now) else { panic!("no run starts") };
     claim
 }
 
 #[test]
 fn a_new_schedule_waits_for_its_first_due_time() {
-    assert_eq!(step(&every(DAY), Some(&created()), MIDNIGHT - 1), Step::WaitUntil(MIDNIGHT));
+    assert_eq!(step(&every(DAY), &created(), MIDNIGHT - 1), Step::WaitUntil(MIDNIGHT));
     assert_eq!(claimed(&every(DAY), &created(), MIDNIGHT).due, Some(MIDNIGHT));
 }
 
 #[test]
 fn a_changed_rule_has_no_past_but_keeps_an_owed_run() {
-    let Step::Store(changed) = step(&every(HOUR), Some(&created()), NOON + 2 * HOUR) else {
-        panic!("it runs")
-    };
+    let Step::Store(changed) = step(&every(HOUR), &created(), NOON + 2 * HOUR) else { panic!("it runs") };
     assert_eq!([changed.next, changed.success_due], [NOON + 3 * HOUR; 2]);
     assert_eq!(claimed(&every(HOUR), &created(), NOON + DAY).due, Some(MIDNIGHT));
 }
@@ -59,17 +56,26 @@ fn an_interrupted_run_is_retried_at_once_and_a_failed_one_later() {
     let daily = every(DAY);
     let second = claimed(&daily, &claimed(&daily, &created(), MIDNIGHT), MIDNIGHT);
     let failed = Record { state: RunState::Failed, ..second };
-    assert_eq!(step(&daily, Some(&failed), MIDNIGHT), Step::WaitUntil(MIDNIGHT + 20));
+    assert_eq!(step(&daily, &failed, MIDNIGHT), Step::WaitUntil(MIDNIGHT + 20));
 
     let third = claimed(&daily, &failed, MIDNIGHT + 20);
-    let Step::Store(last) = step(&daily, Some(&third), MIDNIGHT + 20) else { panic!("a fourth attempt") };
+    let Step::Store(last) = step(&daily, &third, MIDNIGHT + 20) else { panic!("a fourth attempt") };
     assert_eq!((last.state, last.attempt), (RunState::Failed, 3));
-    assert_eq!(step(&daily, Some(&last), MIDNIGHT + HOUR), Step::WaitUntil(MIDNIGHT + DAY));
+    assert_eq!(step(&daily, &last, MIDNIGHT + HOUR), Step::WaitUntil(MIDNIGHT + DAY));
 }
 
 #[test]
 fn a_clock_far_behind_the_record_ends_the_turn() {
-    assert_eq!(step(&every(DAY), Some(&created()), NOON - HOUR), Step::ClockBehind(HOUR));
+    assert_eq!(step(&every(DAY), &created(), NOON - HOUR), Step::ClockBehind(HOUR));
+}
+
+#[test]
+fn a_period_of_months_warns_that_it_drifts() {
+    let warns = |text| {
+        let period = bruit_core::text::duration(text).expect("a duration");
+        every(period.as_secs()).warnings().iter().any(|warning| warning.contains("@monthly"))
+    };
+    assert_eq!(["1 month", "3 months", "1y", "30d"].map(warns), [true, true, true, false]);
 }
 
 #[test]
@@ -183,7 +189,7 @@ fn graceful_stops_use_no_attempt_up_to_their_own_limit() {
         let schedule = every(DAY).attempts(attempts);
         let mut record = created();
         let mut starts = 0;
-        while let Step::Run(claim) = step(&schedule, Some(&record), MIDNIGHT) {
+        while let Step::Run(claim) = step(&schedule, &record, MIDNIGHT) {
             starts += 1;
             record = after_stop(&schedule, &claim).unwrap_or(claim);
         }

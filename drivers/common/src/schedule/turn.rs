@@ -11,7 +11,7 @@ use super::record::{
     CLOCK_TOLERANCE, KEY_PREFIX, PendingRequest, REQUEST_PREFIX, Record, RunState, Seconds, system_time,
 };
 use super::rule::Schedule;
-use super::step::{Step, after_stop, has_other_zone_data, requested_claim, step};
+use super::step::{Step, after_stop, first_record, has_other_zone_data, requested_claim, step};
 use crate::base::text::span;
 
 /// How often a waiting holder reads the wall clock, which can be set at any time.
@@ -66,9 +66,11 @@ impl<'a, H: Holder> Turn<'a, H> {
                 if self.holder.should_yield() { Ok(None) } else { result.map(Some) }
             };
             let Some(bytes) = self.repeat(read).await? else { break };
-            let stored = bytes.as_deref().map(Record::decode).transpose()?;
-            if !has_warned && stored.as_ref().is_some_and(|record| has_other_zone_data(self.schedule, record))
-            {
+            let Some(stored) = bytes.as_deref().map(Record::decode).transpose()? else {
+                self.create().await?;
+                continue;
+            };
+            if !has_warned && has_other_zone_data(self.schedule, &stored) {
                 has_warned = true;
                 self.holder.warn(&format!(
                     "time zone data differ: another host has computed other due times for {}; update tzdata on all hosts",
@@ -76,7 +78,7 @@ impl<'a, H: Holder> Turn<'a, H> {
                 ));
             }
 
-            let Some(claim) = self.advance(stored.as_ref()).await? else { continue };
+            let Some(claim) = self.advance(&stored).await? else { continue };
             let claim = Record { member: self.holder.member(), ..claim };
             self.store(claim.clone()).await?;
             if self.may_start(&claim) {
@@ -84,23 +86,41 @@ impl<'a, H: Holder> Turn<'a, H> {
             }
 
             // The claim can take seconds. An attempt that must not start any more is given back.
-            self.store(stored.expect("only a stored schedule is due")).await?;
+            self.store(stored).await?;
         }
         Ok(None)
     }
 
+    /// Stores the first record. That can be long after the start, and a run that was due meanwhile is made up for,
+    /// unless another process may have started it.
+    async fn create(&self) -> TurnResult {
+        // The clock is read last, so that the time without other holders is never overstated.
+        let uncontested = self.holder.uncontested_for();
+        let clock = self.holder.wall_clock();
+        let since = clock.saturating_sub(uncontested).as_secs();
+        let record = first_record(self.schedule, since, clock.as_secs());
+        self.store(record).await?;
+
+        let first_due = self.holder.started_at().map(|start| self.schedule.after(start.as_secs()));
+        if let Some(first_due) = first_due.filter(|due| *due <= since) {
+            let skipped = Record { due: Some(self.schedule.latest(first_due, since)), ..Record::default() };
+            let reason =
+                "is skipped, because the schedule had no record, and that run may have started before";
+            self.log("schedule-skipped", &skipped, reason);
+        }
+        Ok(())
+    }
+
     /// Performs one step, and returns the claim if a run should start.
-    async fn advance(&self, stored: Option<&Record>) -> TurnResult<Option<Record>> {
+    async fn advance(&self, stored: &Record) -> TurnResult<Option<Record>> {
         let step = step(self.schedule, stored, self.now());
-        if let (Some(old), Step::Run(new) | Step::Store(new) | Step::Skip(new)) = (stored, &step) {
-            self.report_new_rule(old, new);
+        if let Step::Run(new) | Step::Store(new) | Step::Skip(new) = &step {
+            self.report_new_rule(stored, new);
         }
 
         match step {
             Step::Run(claim) => Ok(Some(claim)),
-            Step::WaitUntil(time) => {
-                self.wait_until(time, stored.expect("only a stored schedule waits")).await
-            }
+            Step::WaitUntil(time) => self.wait_until(time, stored).await,
             Step::Store(record) => self.store(record).await.map(|()| None),
             Step::Skip(record) => {
                 self.log("schedule-skipped", &record, "is too late to start");

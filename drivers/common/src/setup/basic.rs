@@ -45,6 +45,7 @@ impl NodeSetup {
             advertise,
             peers_file,
             multicast,
+            interface_lookup: None,
             bind: String::new(),
             seeds: Vec::new(),
             has_joined_group: false,

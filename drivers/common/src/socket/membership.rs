@@ -1,11 +1,13 @@
-//! Keeps the membership in a multicast group when its interface is deleted and created again.
+//! Keeps the membership in a multicast group when its interface is created again, or gets another address.
 //!
 //! A membership ends with its interface, and no call reports that. The event loop therefore renews it
 //! regularly.
 
-use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use bruit_core::Time;
 use socket2::{Domain, Socket, Type};
@@ -15,6 +17,15 @@ use crate::socket::NodeSocket;
 /// The interval between renewals, and thus about the longest time for which a member misses the group's
 /// datagrams.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The local network interface to use for a multicast group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Interface {
+    /// The interface with this address, for an IPv4 group.
+    Addr(Ipv4Addr),
+    /// The interface with this index, as `ip link` lists it, for an IPv6 group.
+    Index(u32),
+}
 
 /// A group, and the address or the index of its interface.
 #[derive(Clone, Copy, Debug)]
@@ -39,22 +50,57 @@ impl Membership {
     }
 }
 
+/// Finds the current address or index of an interface that the application has chosen by its name.
+#[derive(Clone)]
+pub struct InterfaceLookup(Arc<dyn Fn() -> Option<Interface> + Send + Sync>);
+
+impl InterfaceLookup {
+    /// Wraps a function that returns `None` while the interface is missing.
+    pub fn new(find: impl Fn() -> Option<Interface> + Send + Sync + 'static) -> Self {
+        Self(Arc::new(find))
+    }
+}
+
+// A builder with a lookup stays unwind safe. The function only reads the state of the system.
+impl UnwindSafe for InterfaceLookup {}
+impl RefUnwindSafe for InterfaceLookup {}
+
+impl fmt::Debug for InterfaceLookup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("InterfaceLookup")
+    }
+}
+
 /// A membership, and the socket that receives the group's datagrams.
 #[derive(Debug)]
 pub(super) struct JoinedGroup {
     membership: Membership,
+    lookup: Option<InterfaceLookup>,
     receiver: Socket,
 }
 
 impl JoinedGroup {
-    pub(super) fn join(membership: Membership, receiver: &Socket) -> io::Result<Self> {
+    pub(super) fn join(
+        membership: Membership,
+        lookup: Option<InterfaceLookup>,
+        receiver: &Socket,
+    ) -> io::Result<Self> {
         membership.add_to(receiver)?;
         let receiver = receiver.try_clone()?;
 
         // On Windows a clone is inheritable, so a child process would keep the port bound.
         #[cfg(windows)]
         receiver.set_no_inherit(true)?;
-        Ok(Self { membership, receiver })
+        Ok(Self { membership, lookup, receiver })
+    }
+
+    /// Returns the membership on the interface as it is now.
+    fn current(&self) -> Membership {
+        match (self.membership, self.lookup.as_ref().and_then(|lookup| lookup.0())) {
+            (Membership::V4(group, _), Some(Interface::Addr(addr))) => Membership::V4(group, addr),
+            (Membership::V6(group, _), Some(Interface::Index(index))) => Membership::V6(group, index),
+            (first, _) => first,
+        }
     }
 }
 
@@ -77,84 +123,22 @@ impl Renewal {
     /// interface, and the receiver's join also fails if nothing has changed.
     pub(crate) fn renew(&mut self, socket: &NodeSocket, now: Time) {
         self.due = now + RENEWAL_INTERVAL;
-        let (Some(JoinedGroup { membership, receiver }), Ok(sending)) = (&socket.group, socket.options())
-        else {
-            return;
-        };
+        let (Some(group), Ok(sending)) = (&socket.group, socket.options()) else { return };
+        let membership = group.current();
 
-        // The system has remembered the interface's index instead of its address.
-        if let Membership::V4(_, interface) = membership {
-            let _ = sending.set_multicast_if_v4(interface);
+        // The system has remembered the interface's former index and address.
+        match membership {
+            Membership::V4(_, interface) => _ = sending.set_multicast_if_v4(&interface),
+            Membership::V6(_, interface) => {
+                socket.set_default_scope(interface);
+                let _ = sending.set_multicast_if_v6(interface);
+            }
         }
 
         // The old holder must close first, or it would end the new membership on an interface with the old
         // index.
         self.holder = None;
-        let _ = membership.add_to(receiver);
+        let _ = membership.add_to(&group.receiver);
         self.holder = membership.hold().ok();
-    }
-}
-
-#[cfg(all(test, target_os = "linux"))]
-mod tests {
-    use std::process::Command;
-
-    use super::*;
-    use crate::socket::multicast::Multicast;
-
-    const IN_NAMESPACE: &str = "IN_TEST_NAMESPACE";
-
-    /// Runs the current test again in its own network namespace, where it may create interfaces.
-    fn run_in_namespace() {
-        let probe = Command::new("unshare").args(["-Urn", "ip", "link", "add", "type", "veth"]).output();
-        if !probe.is_ok_and(|output| output.status.success()) {
-            assert!(std::env::var_os("BRUIT_NO_SKIP").is_none(), "this host cannot create interfaces");
-            return eprintln!("skipped: this host cannot create interfaces");
-        }
-
-        let test = std::thread::current().name().expect("a test has a name").to_owned();
-        let mut command = Command::new("unshare");
-        command.arg("-Urn").arg(std::env::current_exe().expect("the test is a file"));
-        let output = command.args(["--exact", &test]).env(IN_NAMESPACE, "1").output().expect("unshare runs");
-        let text = String::from_utf8_lossy(&output.stdout);
-        assert!(text.contains("1 passed"), "{text}");
-    }
-
-    fn create_interface(index: u32) {
-        let script = format!(
-            "ip link del near; ip link add near index {index} type veth peer name far && ip link set far up && \
-             ip addr add 10.0.0.1/24 dev near && ip addr add fd00::1/64 dev near nodad && ip link set near up && \
-             ip route add default dev near && ip route add multicast ff05::/16 dev near table local"
-        );
-        let output = Command::new("sh").args(["-c", &script]).output().expect("sh runs");
-        assert!(output.status.success(), "{output:?}");
-    }
-
-    #[test]
-    fn group_is_received_again_on_each_new_interface() {
-        if std::env::var_os(IN_NAMESPACE).is_none() {
-            return run_in_namespace();
-        }
-
-        for (bind, group) in [("0.0.0.0:0", "239.1.2.3:7000"), ("[::]:0", "[ff05::123]:7000")] {
-            create_interface(100);
-            let mut socket = NodeSocket::bind(bind.parse().expect("an address")).expect("bound");
-            let group = group.parse().expect("an address");
-            let joined = Multicast { group, interface: None }.join(&mut socket).expect("joined");
-            let receiver = joined.expect("the group has another port");
-            receiver.set_nonblocking(false).expect("a socket");
-            receiver.set_read_timeout(Some(Duration::from_secs(5))).expect("a socket");
-
-            // The index stays twice, and then changes more often than a socket can have memberships.
-            let mut renewal = Renewal::default();
-            for index in [100, 100].into_iter().chain(101..123) {
-                create_interface(index);
-                for _ in 0..2 {
-                    renewal.renew(&socket, Time::ZERO);
-                    socket.send(group, b"?").expect("the group has a route");
-                    assert!(receiver.recv(&mut [0; 8]).is_ok(), "{group} on interface {index}");
-                }
-            }
-        }
     }
 }

@@ -9,17 +9,8 @@
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6, UdpSocket};
 
-use crate::socket::membership::{JoinedGroup, Membership};
+use crate::socket::membership::{Interface, InterfaceLookup, JoinedGroup, Membership};
 use crate::socket::{NodeSocket, datagram_socket};
-
-/// The local network interface to use for a multicast group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Interface {
-    /// The interface with this address, for an IPv4 group.
-    Addr(Ipv4Addr),
-    /// The interface with this index, as `ip link` lists it, for an IPv6 group.
-    Index(u32),
-}
 
 /// A multicast group, and the interface on which it is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +32,11 @@ impl Multicast {
 
     /// Joins the multicast group, and selects the interface on which the node's socket sends to the group.
     /// Returns a second socket if the node's socket cannot receive from the group.
-    pub(crate) fn join(&self, node_socket: &mut NodeSocket) -> io::Result<Option<UdpSocket>> {
+    pub(crate) fn join(
+        &self,
+        lookup: Option<InterfaceLookup>,
+        node_socket: &mut NodeSocket,
+    ) -> io::Result<Option<UdpSocket>> {
         self.validate()?;
         if !node_socket.is_os_socket() {
             let text = "a custom socket does not support multicast; join through seed addresses instead, \
@@ -54,7 +49,7 @@ impl Multicast {
 
         match self.group {
             SocketAddr::V4(group) => {
-                let joined = join_v4(group, self.interface_v4(node_socket.local())?, node_socket);
+                let joined = join_v4(group, self.interface_v4(node_socket.local())?, lookup, node_socket);
                 let is_refused = |error: &io::Error| error.kind() == io::ErrorKind::InvalidInput;
                 joined.map_err(|error| {
                     if node_socket.local().is_ipv6() && is_refused(&error) {
@@ -67,7 +62,7 @@ impl Multicast {
             SocketAddr::V6(group) => {
                 let interface = self.interface_v6(group)?;
                 node_socket.set_default_scope(interface);
-                join_v6(group, interface, node_socket)
+                join_v6(group, interface, lookup, node_socket)
             }
         }
     }
@@ -95,6 +90,7 @@ impl Multicast {
 fn join_v4(
     group: SocketAddrV4,
     interface: Ipv4Addr,
+    lookup: Option<InterfaceLookup>,
     node_socket: &mut NodeSocket,
 ) -> io::Result<Option<UdpSocket>> {
     let sending = node_socket.options()?;
@@ -112,7 +108,7 @@ fn join_v4(
     };
 
     let receiver = second.as_ref().unwrap_or(&sending);
-    let joined = JoinedGroup::join(Membership::V4(*group.ip(), interface), receiver)?;
+    let joined = JoinedGroup::join(Membership::V4(*group.ip(), interface), lookup, receiver)?;
     node_socket.group = Some(joined);
     Ok(second.map(Into::into))
 }
@@ -120,6 +116,7 @@ fn join_v4(
 fn join_v6(
     group: SocketAddrV6,
     interface: u32,
+    lookup: Option<InterfaceLookup>,
     node_socket: &mut NodeSocket,
 ) -> io::Result<Option<UdpSocket>> {
     let sending = node_socket.options()?;
@@ -132,14 +129,14 @@ fn join_v6(
     let second = if receives_from_port(node_socket.local(), group.port()) {
         None
     } else {
-        // A link-local group cannot be bound without its interface.
-        let binds = CAN_BIND_GROUP_ADDRESS && interface != 0;
+        // A link-local group cannot be bound without its interface, and that binding would outlast the index.
+        let binds = CAN_BIND_GROUP_ADDRESS && interface != 0 && lookup.is_none();
         let ip = if binds { *group.ip() } else { Ipv6Addr::UNSPECIFIED };
         Some(shared_socket(SocketAddrV6::new(ip, group.port(), 0, interface).into())?)
     };
 
     let receiver = second.as_ref().unwrap_or(&sending);
-    let joined = JoinedGroup::join(Membership::V6(*group.ip(), interface), receiver)?;
+    let joined = JoinedGroup::join(Membership::V6(*group.ip(), interface), lookup, receiver)?;
     node_socket.group = Some(joined);
     Ok(second.map(Into::into))
 }
@@ -184,7 +181,7 @@ mod tests {
     fn assert_rejected(group: &str, interface: Option<Interface>, reason: &str) {
         let mut node_socket = NodeSocket::bind("127.0.0.1:0".parse().expect("an address")).expect("bound");
         let multicast = Multicast { group: group.parse().expect("an address"), interface };
-        let error = multicast.join(&mut node_socket).expect_err("refused").to_string();
+        let error = multicast.join(None, &mut node_socket).expect_err("refused").to_string();
         assert!(error.contains(reason), "{error}");
     }
 
@@ -206,5 +203,104 @@ mod tests {
             !receives_from_port(addr("0.0.0.0:7001"), 7000)
                 && !receives_from_port(addr("10.0.0.1:7000"), 7000)
         );
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod renewal_tests {
+    use std::process::Command;
+    use std::time::Duration;
+
+    use bruit_core::Time;
+
+    use super::*;
+    use crate::socket::membership::Renewal;
+
+    const IN_NAMESPACE: &str = "IN_TEST_NAMESPACE";
+
+    /// Runs the current test again in its own network namespace, where it may create interfaces.
+    fn run_in_namespace() {
+        let probe = Command::new("unshare").args(["-Urn", "ip", "link", "add", "type", "veth"]).output();
+        if !probe.is_ok_and(|output| output.status.success()) {
+            assert!(std::env::var_os("BRUIT_NO_SKIP").is_none(), "this host cannot create interfaces");
+            return eprintln!("skipped: this host cannot create interfaces");
+        }
+
+        let test = std::thread::current().name().expect("a test has a name").to_owned();
+        let mut command = Command::new("unshare");
+        command.arg("-Urn").arg(std::env::current_exe().expect("the test is a file"));
+        let output = command.args(["--exact", &test]).env(IN_NAMESPACE, "1").output().expect("unshare runs");
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(text.contains("1 passed"), "{text}");
+    }
+
+    fn create_interface(index: u32) {
+        let script = format!(
+            "ip link del near; ip link add near index {index} type veth peer name far && ip link set far up && \
+             ip addr add 10.0.0.1/24 dev near && ip addr add fd00::1/64 dev near nodad && ip link set near up && \
+             ip route add default dev near && ip route add multicast ff05::/16 dev near table local"
+        );
+        let output = Command::new("sh").args(["-c", &script]).output().expect("sh runs");
+        assert!(output.status.success(), "{output:?}");
+    }
+
+    #[test]
+    fn group_is_received_again_on_each_new_interface() {
+        if std::env::var_os(IN_NAMESPACE).is_none() {
+            return run_in_namespace();
+        }
+
+        for (bind, group) in [("0.0.0.0:0", "239.1.2.3:7000"), ("[::]:0", "[ff05::123]:7000")] {
+            create_interface(100);
+            let mut socket = NodeSocket::bind(bind.parse().expect("an address")).expect("bound");
+            let group = group.parse().expect("an address");
+            let joined = Multicast { group, interface: None }.join(None, &mut socket).expect("joined");
+            let receiver = joined.expect("the group has another port");
+            receiver.set_nonblocking(false).expect("a socket");
+            receiver.set_read_timeout(Some(Duration::from_secs(5))).expect("a socket");
+
+            // The index stays twice, and then changes more often than a socket can have memberships.
+            let mut renewal = Renewal::default();
+            for index in [100, 100].into_iter().chain(101..123) {
+                create_interface(index);
+                for _ in 0..2 {
+                    renewal.renew(&socket, Time::ZERO);
+                    socket.send(group, b"?").expect("the group has a route");
+                    assert!(receiver.recv(&mut [0; 8]).is_ok(), "{group} on interface {index}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn group_follows_a_named_interface_to_its_new_address_and_index() {
+        if std::env::var_os(IN_NAMESPACE).is_none() {
+            return run_in_namespace();
+        }
+
+        let v4 = [[10, 0, 0, 1], [10, 0, 0, 2]].map(|ip| Interface::Addr(ip.into()));
+        let v6 = [100, 101].map(Interface::Index);
+        for (bind, group, [before, after]) in
+            [("0.0.0.0:0", "239.1.2.3:7000", v4), ("[::]:0", "[ff02::123]:7000", v6)]
+        {
+            create_interface(100);
+            let mut socket = NodeSocket::bind(bind.parse().expect("an address")).expect("bound");
+            let group = group.parse().expect("an address");
+            let lookup = InterfaceLookup::new(move || Some(after));
+            let joined = Multicast { group, interface: Some(before) }.join(Some(lookup), &mut socket);
+            let receiver = joined.expect("joined").expect("the group has another port");
+            receiver.set_nonblocking(false).expect("a socket");
+            receiver.set_read_timeout(Some(Duration::from_secs(5))).expect("a socket");
+
+            create_interface(101);
+            let script = "ip addr del 10.0.0.1/24 dev near && ip addr add 10.0.0.2/24 dev near";
+            assert!(Command::new("sh").args(["-c", script]).status().expect("sh runs").success());
+            assert!(socket.send(group, b"?").is_err(), "{group}");
+
+            let mut renewal = Renewal::default();
+            renewal.renew(&socket, Time::ZERO);
+            socket.send(group, b"?").expect("the group has a route");
+            assert!(receiver.recv(&mut [0; 8]).is_ok(), "{group}");
+        }
     }
 }

@@ -9,6 +9,8 @@
 //! | `100.0.0.5:20569` | the external side of its NAT, in the default network |
 //! | `101.0.0.5:7569` | a service, in the default network |
 //! | `102.0.0.5:7569` | a spoofer that impersonates it, in the default network |
+//!
+//! The exception is [`BRIDGE`], which every host has.
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -18,6 +20,9 @@ use super::address::{AddressNumber, SOCKET_PORT};
 
 /// The maximum network number.
 pub const NETWORKS_MAX: u8 = 80;
+
+/// An address that every host has, like that of Docker's bridge. A datagram to it returns to its sender, from there.
+pub const BRIDGE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(172, 17, 0, 1)), SOCKET_PORT);
 
 const DEFAULT_OCTET: u8 = 10;
 const NAT_OCTET: u8 = 100;
@@ -58,6 +63,8 @@ pub(crate) enum EndpointKind {
     Service,
     /// A spoofer that impersonates a process.
     Spoofer,
+    /// The source of a datagram that a process has sent to [`BRIDGE`].
+    Bridge,
 }
 
 /// A socket address, split into its components.
@@ -83,11 +90,18 @@ impl Endpoint {
         Self { number: victim, side: EndpointKind::Spoofer, port: SOCKET_PORT }
     }
 
+    /// Returns this source as its own host sees it in a datagram to [`BRIDGE`].
+    pub(crate) const fn on_bridge(self) -> Self {
+        Self { side: EndpointKind::Bridge, ..self }
+    }
+
     /// Returns the network in which the address can be reached.
     pub(crate) const fn lan(self) -> Lan {
         match self.side {
             EndpointKind::Inside(lan) => lan,
-            EndpointKind::Outside | EndpointKind::Service | EndpointKind::Spoofer => Lan::DEFAULT,
+            EndpointKind::Outside | EndpointKind::Service | EndpointKind::Spoofer | EndpointKind::Bridge => {
+                Lan::DEFAULT
+            }
         }
     }
 
@@ -102,6 +116,7 @@ impl Endpoint {
             EndpointKind::Outside => NAT_OCTET,
             EndpointKind::Service => SERVICE_OCTET,
             EndpointKind::Spoofer => SPOOFER_OCTET,
+            EndpointKind::Bridge => return SocketAddr::new(BRIDGE.ip(), self.port),
         };
         SocketAddr::new(IpAddr::V4(self.number.ip(first)), self.port)
     }

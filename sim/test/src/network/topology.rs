@@ -249,7 +249,7 @@ impl Topology {
         let is_owned = match endpoint.side {
             EndpointKind::Inside(lan) => is_in_lan(lan) && endpoint.port == SOCKET_PORT,
             EndpointKind::Outside => self.hosts.get(&owner).is_some_and(|host| host.nat.is_some()),
-            EndpointKind::Service | EndpointKind::Spoofer => false,
+            EndpointKind::Service | EndpointKind::Spoofer | EndpointKind::Bridge => false,
         };
         is_owned.then_some(owner)
     }

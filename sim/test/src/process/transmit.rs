@@ -10,8 +10,8 @@ use super::io::Io;
 use super::queue::Due;
 use crate::base::{Index, hash_bytes, scale};
 use crate::network::{
-    AddressNumber, BRUIT_PORT, Damage, Datagram, Destination, DropReason, Endpoint, Fate, Port, Recipient,
-    Verdict,
+    AddressNumber, BRIDGE, BRUIT_PORT, Damage, Datagram, Destination, DropReason, Endpoint, Fate, Port,
+    Recipient, Verdict,
 };
 
 /// A datagram that is about to be sent.
@@ -73,6 +73,10 @@ impl Io<'_> {
 
         if to.ip().is_multicast() {
             return self.multicast(datagram);
+        }
+        if to == BRIDGE {
+            let returned = Outgoing { source: datagram.source.on_bridge(), ..datagram };
+            return self.send_over_link(returned, Some(self.host.address), Some(self.me));
         }
         if self.network.has_topology() {
             return self.route_via_topology(datagram, to);

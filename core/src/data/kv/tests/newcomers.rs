@@ -297,9 +297,9 @@ fn wait_beside_alias(alias: [u8; 4], port: u16) -> Option<SyncWait> {
 
 // Rule D12.
 #[test]
-fn only_a_loopback_seed_with_the_members_port_counts_as_its_own_address() {
-    assert_eq!(wait_beside_alias([127, 0, 1, 1], 7), Some(SyncWait::OtherMembers));
-    for (ip, port) in [([127, 0, 1, 1], 8), ([10, 0, 0, 99], 7)] {
-        assert_eq!(wait_beside_alias(ip, port), Some(SyncWait::SilentSeed { seed: (ip, port).into() }));
+fn a_seed_is_the_members_own_only_if_its_join_returns_from_that_address_and_port() {
+    for ip in [[127, 0, 1, 1], [10, 0, 0, 99]] {
+        assert_eq!(wait_beside_alias(ip, 7), Some(SyncWait::OtherMembers));
+        assert_eq!(wait_beside_alias(ip, 8), Some(SyncWait::SilentSeed { seed: (ip, 8).into() }));
     }
 }

@@ -50,15 +50,16 @@ pub(crate) fn run(args: &ScheduleArgs, control: Option<PathBuf>) -> Result<(), F
     let schedule = schedule.attempts(args.attempts).start_within(args.start_within.unwrap_or(Duration::MAX));
 
     match args.role {
-        Some(ScheduleRole::Holder) => holder::run(&schedule, &args.command, control),
+        Some(ScheduleRole::Holder) => holder::run(&schedule, args, control),
         Some(ScheduleRole::Lock) => lock(args, control),
         None => {
             require_executable(&args.command[0])?;
             if args.every.is_none() && args.time_zone.is_none() {
                 warn_of_ignored_zone();
             }
-            announce(&schedule, zone);
-            repeat_turns()
+            let started = SystemTime::now();
+            announce(&schedule, zone, started);
+            repeat_turns(unix_seconds(started))
         }
     }
 }
@@ -77,12 +78,12 @@ fn require_executable(program: &OsStr) -> Result<(), Failure> {
     if is_found { Ok(()) } else { Err(Failure::Exit(EXIT_NOT_FOUND, text)) }
 }
 
-fn announce(schedule: &Schedule, zone: &str) {
+fn announce(schedule: &Schedule, zone: &str, started: SystemTime) {
     for warning in schedule.warnings() {
         warn(&format!("warning: {warning}"));
     }
 
-    let times = iter::successors(Some(SystemTime::now()), |time| Some(schedule.next_after(*time))).skip(1);
+    let times = iter::successors(Some(started), |time| Some(schedule.next_after(*time))).skip(1);
     let times: Vec<_> =
         times.take(ANNOUNCED_RUNS).filter_map(|time| local_time(unix_seconds(time), zone)).collect();
     warn(&format!("next runs of {}: {}", quoted(schedule.name()), times.join(", ")));
@@ -140,14 +141,14 @@ enum TurnEnd {
 }
 
 /// Competes for the lock again and again, until a signal arrives.
-fn repeat_turns() -> Result<(), Failure> {
+fn repeat_turns(first_start: u64) -> Result<(), Failure> {
     let signals = Signals::new().map_err(Failure::refused)?;
     let mut delay = Duration::ZERO;
     let mut is_first = true;
 
     while !signals.stops_within(delay.try_into().unwrap_or(PollTimeout::MAX)) {
         let started = Instant::now();
-        let TurnEnd::Exited(code) = run_turn(&signals).map_err(Failure::refused)? else { break };
+        let TurnEnd::Exited(code) = run_turn(&signals, first_start).map_err(Failure::refused)? else { break };
 
         // Other failures are retried, because the agent also refuses the lock while it leaves or starts.
         if code == Some(EXIT_INVALID_TTL) || is_first && code == Some(Failure::USAGE_EXIT_CODE) {
@@ -162,11 +163,11 @@ fn repeat_turns() -> Result<(), Failure> {
 }
 
 /// Runs `bruit lock` once.
-fn run_turn(signals: &Signals) -> io::Result<TurnEnd> {
+fn run_turn(signals: &Signals, first_start: u64) -> io::Result<TurnEnd> {
     // The holder inherits this socket as its standard input, so each side can detect that the other has exited.
     let (mut socket, inherited) = UnixStream::pair()?;
     let mut child = internal::spawn(move || {
-        let mut command = with_role("lock");
+        let mut command = with_options(&["--role=lock", &format!("--started={first_start}")]);
         command.stdin(OwnedFd::from(inherited.try_clone()?));
         Ok(command)
     })?;
@@ -225,7 +226,7 @@ fn lock(args: &ScheduleArgs, control: Option<PathBuf>) -> Result<(), Failure> {
     #[cfg(target_os = "linux")]
     process::set_parent_process_death_signal(Some(process::Signal::KILL)).map_err(Failure::refused)?;
 
-    let holder = with_role("holder");
+    let holder = with_options(&["--role=holder"]);
     let command = iter::once(holder.get_program()).chain(holder.get_args()).map(OsString::from).collect();
     let args = LockArgs {
         name: args.name.clone(),
@@ -243,12 +244,12 @@ fn lock(args: &ScheduleArgs, control: Option<PathBuf>) -> Result<(), Failure> {
     }
 }
 
-/// Returns this process's own command line, for the internal process with this role.
-fn with_role(role: &str) -> Command {
+/// Returns this process's own command line, with the options of an internal process.
+fn with_options(options: &[&str]) -> Command {
     let mut args: Vec<OsString> = env::args_os().skip(1).collect();
     let separator =
         args.iter().position(|arg| arg == "--").expect("the command is required, and follows `--`");
-    args.insert(separator, format!("--role={role}").into());
+    args.splice(separator..separator, options.iter().map(OsString::from));
 
     let mut command = internal::own_program("schedule-lock");
     command.args(args);

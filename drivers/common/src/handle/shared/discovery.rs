@@ -16,6 +16,7 @@ use crate::discovery::sources::{Feed, Source, Sources};
 use crate::driver::Driver;
 use crate::error::JoinError;
 use crate::platform::runtime::look_up;
+use crate::socket::put_default_route_first;
 
 impl<W: WakeUp> Shared<W> {
     /// Reports each peer whose addresses all belong to a family that the socket cannot reach.
@@ -48,6 +49,9 @@ impl<W: WakeUp> Shared<W> {
             }
         }
 
+        if runtime.is_none() {
+            put_default_route_first(&mut addrs);
+        }
         if !names.is_empty() {
             self.start_resolver_thread(None).map_err(JoinError::Names)?;
         }
@@ -124,7 +128,8 @@ impl<W: WakeUp> Shared<W> {
             Feed::Peers(_) => {
                 let chosen =
                     self.sources().into_iter().flat_map(|source| self.socket.select_addrs(source.addrs));
-                let peers: Vec<_> = chosen.collect::<BTreeSet<_>>().into_iter().collect();
+                let mut peers: Vec<_> = chosen.collect::<BTreeSet<_>>().into_iter().collect();
+                put_default_route_first(&mut peers);
                 let previous = lock(&self.current_peers).replace(peers.clone());
                 if previous.as_ref() != Some(&peers) {
                     self.change(|driver, out| driver.set_peers(peers, out));

@@ -104,6 +104,8 @@ pub enum WarningId {
     RegistersBehind,
     /// The initial KV sync has timed out, and the keys of its source may still be missing.
     KvSyncTimedOut,
+    /// Sends to the multicast group keep failing.
+    MulticastFailed,
     /// The warning was decoded from the output of another release.
     // Serde needs this variant last, and its released discriminant must not change.
     #[default]
@@ -150,7 +152,7 @@ impl WarningId {
             Self::MisplacedOption => "options",
             Self::Journal => "journal",
             Self::KeyFileUnusable | Self::KeyFileNotUpdated => "key-file",
-            Self::OtherFamily | Self::AddressGone => "address",
+            Self::OtherFamily | Self::AddressGone | Self::MulticastFailed => "address",
             Self::NameWanted => "name",
             Self::NoRandomness => "randomness",
             Self::Discovery | Self::PeersUnused => "peers",

@@ -19,8 +19,7 @@ pub(crate) struct Arguments {
     /// Print JSON: the lines of all shards in seed order, followed by the totals
     #[arg(long)]
     json: bool,
-    /// The sweep's plan generator, used in the printed replay commands: mixed, small, basic, wide, elections,
-    /// generations, topology, store or locks
+    /// The sweep's plan generator, used in the printed replay commands; see `sweep --help`
     #[arg(long, default_value_t, conflicts_with = "scenario")]
     plans: Generator,
     /// The sweep's scenario, used in the printed replay commands

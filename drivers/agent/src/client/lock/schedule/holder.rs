@@ -21,7 +21,7 @@ use super::super::{internal, timer};
 use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
 use crate::base::label::quoted;
-use crate::cli::FenceArgs;
+use crate::cli::{FenceArgs, ScheduleArgs};
 use crate::client::connection::EXIT_OUTCOME_UNKNOWN;
 use crate::client::kv::unexpected_reply;
 use crate::client::registers::{EXIT_UNAVAILABLE, Session, read_fence};
@@ -30,12 +30,8 @@ use crate::protocol::info::InfoView;
 use crate::protocol::registers::FenceView;
 use crate::protocol::{Reply, Request};
 
-pub(super) fn run(
-    schedule: &Schedule,
-    command: &[OsString],
-    control: Option<PathBuf>,
-) -> Result<(), Failure> {
-    let result = ProcessHolder::new(schedule.name(), command, control)
+pub(super) fn run(schedule: &Schedule, args: &ScheduleArgs, control: Option<PathBuf>) -> Result<(), Failure> {
+    let result = ProcessHolder::new(schedule.name(), args, control)
         .map_err(|failure| failure.to_string())
         .and_then(|holder| run_next_blocking(schedule, &holder).map_err(|error| error.to_string()));
     result.map_err(|text| Failure::Refused(format!("{} failed: {text}", quoted(schedule.name()))))
@@ -60,6 +56,7 @@ pub(super) enum Progress {
 struct ProcessHolder<'a> {
     lock: &'a str,
     command: &'a [OsString],
+    started_at: Option<Duration>,
     control: Option<PathBuf>,
     fence: Option<FenceView>,
     member: String,
@@ -71,12 +68,13 @@ struct ProcessHolder<'a> {
 }
 
 impl<'a> ProcessHolder<'a> {
-    fn new(lock: &'a str, command: &'a [OsString], control: Option<PathBuf>) -> Result<Self, Failure> {
+    fn new(lock: &'a str, args: &'a ScheduleArgs, control: Option<PathBuf>) -> Result<Self, Failure> {
         let stop = SignalPipe::new(not_ignored([SIGHUP, SIGINT, SIGTERM])).map_err(Failure::refused)?;
         let info = read_info(control.clone())?;
         Ok(Self {
             lock,
-            command,
+            command: &args.command,
+            started_at: args.started.map(Duration::from_secs),
             control,
             fence: read_fence(FenceArgs { fenced: true })?,
             member: info.name,
@@ -134,6 +132,16 @@ impl Holder for ProcessHolder<'_> {
     fn should_yield(&self) -> bool {
         // If the agent does not respond, the next register request reports that.
         read_info(self.control.clone()).is_ok_and(|info| info.yielding.iter().any(|lock| lock == self.lock))
+    }
+
+    fn started_at(&self) -> Option<Duration> {
+        self.started_at
+    }
+
+    fn uncontested_for(&self) -> Duration {
+        let millis =
+            read_info(self.control.clone()).ok().and_then(|mut info| info.uncontested_ms.remove(self.lock));
+        Duration::from_millis(millis.unwrap_or(0))
     }
 
     fn log(&self, _event: &str, text: &str) {

@@ -1,0 +1,136 @@
+//! The seeds that are addresses of this process, and for which it therefore does not wait (rule D12).
+//!
+//! A datagram to a local address has that address as its source, unlike one that a load balancer sends back.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::local::UNKNOWN_ADDR;
+use crate::base::backoff::Backoff;
+use crate::base::id::NodeId;
+use crate::base::time::Time;
+use crate::membership::swim::Membership;
+use crate::transport::context::Ctx;
+use crate::wire::Record;
+
+/// The pause between two tests of a seed at which others observe this node. Behind a load balancer, they never end.
+const TEST_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::membership::swim) struct OwnSeeds {
+    addrs: Vec<SocketAddr>,
+    /// The address that this node advertised when it last checked `addrs`.
+    advertised: SocketAddr,
+    next_test: Time,
+    test_delay: Duration,
+    /// The member whose observation has caused the latest test, and the tested seed. It reports that only once.
+    observation: Option<(NodeId, SocketAddr)>,
+}
+
+impl OwnSeeds {
+    pub(super) const fn new() -> Self {
+        Self {
+            addrs: Vec::new(),
+            advertised: UNKNOWN_ADDR,
+            next_test: Time::ZERO,
+            test_delay: Duration::ZERO,
+            observation: None,
+        }
+    }
+
+    /// Returns whether a seed is an address of this process, which advertises `local`.
+    pub(in crate::membership::swim) fn contains(&self, addr: SocketAddr, local: SocketAddr) -> bool {
+        addr == local || addr.port() == local.port() && self.addrs.contains(&addr)
+    }
+}
+
+impl Membership {
+    /// Handles a Join with this node's id. Returns whether it shows that a seed is an address of this process.
+    pub(in crate::membership::swim) fn note_own_seed(
+        &mut self,
+        cookie: u64,
+        boot: u64,
+        from: SocketAddr,
+        cx: &mut Ctx<'_>,
+    ) -> bool {
+        let local = &self.members.local;
+        // A proxy on this host forwards from another port.
+        if from.port() != local.addr.port() {
+            return false;
+        }
+
+        // If the source is known to be local, the Join has come back through a different seed.
+        let targets = &self.join_targets;
+        let is_new_source =
+            boot == local.boot() && targets.has(from) && !targets.own.contains(from, local.addr);
+        let named = targets.loopback_seed_with(cookie, Record::trusted(&local.record()));
+        let Some(seed) = named.or(is_new_source.then_some(from)) else { return false };
+
+        let observation = targets.own.observation.filter(|(_, seen)| *seen == seed);
+        let mut addrs = core::mem::take(&mut self.join_targets.own.addrs);
+        addrs.retain(|addr| *addr != seed && self.join_targets.has(*addr));
+        addrs.push(seed);
+        self.join_targets.own = OwnSeeds { addrs, advertised: self.members.local.addr, ..OwnSeeds::new() };
+
+        if let Some((observer, seen)) = observation {
+            self.on_observed_addr(observer, seen, cx);
+        }
+        self.adopt_own_seed_if_alone(cx);
+        true
+    }
+
+    /// Advertises the first own seed, if no other member will tell this node its address. Drivers put the address of
+    /// the default route first.
+    fn adopt_own_seed_if_alone(&mut self, cx: &mut Ctx<'_>) {
+        let local = self.members.local.addr;
+        if !local.ip().is_unspecified() || !self.join_targets.has_no_target_except(local) {
+            return;
+        }
+
+        let is_usable =
+            |addr: &SocketAddr| !addr.ip().is_loopback() && self.join_targets.own.addrs.contains(addr);
+        if let Some(addr) = self.join_targets.all().map(|seed| seed.addr).find(is_usable) {
+            self.members.adopt_address(addr, cx);
+        }
+    }
+
+    /// Sends a Join to a seed at which a member observes this node. It comes back from there if the host has moved to
+    /// that address.
+    pub(in crate::membership::swim) fn test_observed_seed(
+        &mut self,
+        observer: NodeId,
+        seed: SocketAddr,
+        cx: &mut Ctx<'_>,
+    ) {
+        let own = &mut self.join_targets.own;
+        own.observation = Some((observer, seed));
+
+        if cx.now >= own.next_test && seed.port() == self.members.local.addr.port() {
+            own.test_delay = TEST_BACKOFF.after(own.test_delay);
+            own.next_test = cx.now + own.test_delay;
+
+            // Only a Join from the listening port shows an own address.
+            self.join_targets.update(seed, |target| target.uses_new_port = false);
+            self.write_join(seed, 0, cx);
+        }
+    }
+
+    /// Forgets the own seeds after a change of address, because another member may get the former addresses. Those that
+    /// this host still has are recognised again.
+    pub(crate) fn review_own_seeds(&mut self, cx: &mut Ctx<'_>) {
+        let own = &mut self.join_targets.own;
+        if own.addrs.is_empty() || own.advertised == self.members.local.addr {
+            return;
+        }
+
+        // Learning the first address is no change.
+        let former = core::mem::replace(&mut own.advertised, self.members.local.addr);
+        if !former.ip().is_unspecified() {
+            let forgotten: Vec<_> = own.addrs.extract_if(.., |addr| !addr.ip().is_loopback()).collect();
+            self.contact_new_addrs(&forgotten, cx);
+        }
+    }
+}

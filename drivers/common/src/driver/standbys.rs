@@ -1,0 +1,78 @@
+//! Since when nobody can have run a schedule that this member holds or waits for.
+//!
+//! A schedule without a record may be new, or its record may have been deleted or lost. Its holder may make up for a
+//! due time only if no other process can have started that run.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bruit_core::locks::LockState;
+use bruit_core::quorum::QuorumState;
+use bruit_core::registers::RegisterState;
+use bruit_core::{Generation, Node, Notice, Time};
+
+use super::Driver;
+
+#[derive(Debug, Default)]
+pub(super) struct Standbys {
+    /// The requested locks whose records this member has not read.
+    requests: BTreeMap<String, Standby>,
+    /// The latest change of the quorum state, or the latest sign of a recovery.
+    disturbed_at: Time,
+}
+
+#[derive(Debug)]
+struct Standby {
+    /// The time of the request, or of the end of another member's turn. It is `None` during that turn.
+    since: Option<Time>,
+    generation: Generation,
+}
+
+impl Standbys {
+    pub(super) fn on_requested(&mut self, name: &str, node: &Node) {
+        let requested: Vec<&str> = node.locks().own().map(|(name, _)| name).collect();
+        if self.requests.len() > 2 * requested.len() {
+            self.requests.retain(|name, _| requested.contains(&name.as_str()));
+        }
+
+        let standby = Standby { since: Some(node.now()), generation: node.quorum().life() };
+        self.requests.insert(name.to_owned(), standby);
+    }
+
+    /// Ends the watch on a schedule, because this member may run it from now on.
+    pub(super) fn on_record(&mut self, name: &str) {
+        self.requests.remove(name);
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other notices say nothing about other holders")]
+    pub(super) fn on_notice(&mut self, notice: &Notice<'_>, now: Time) {
+        match notice {
+            Notice::Standing { .. }
+            | Notice::RegistersReplaced { .. }
+            | Notice::RegisterState(RegisterState::NeedsRecovery(_)) => self.disturbed_at = now,
+            Notice::Lock { name, state } => {
+                let Some(standby) = self.requests.get_mut(&**name) else { return };
+                standby.since = match state {
+                    LockState::Held { .. } => standby.since.or(Some(now)),
+                    LockState::Waiting { holder: None } => standby.since,
+                    _ => None,
+                };
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Driver {
+    /// Returns each lock of a schedule whose record this member has not read, with the time for which this member has
+    /// held it, or has seen that nobody did.
+    #[doc(hidden)]
+    pub fn uncontested_standbys(&self) -> impl Iterator<Item = (&str, Duration)> {
+        let quorum = self.node.quorum();
+        self.standbys.requests.iter().filter_map(move |(name, standby)| {
+            let is_certain = quorum.quorum_state() == QuorumState::Up && quorum.life() == standby.generation;
+            let since = standby.since.filter(|_| is_certain)?.max(self.standbys.disturbed_at);
+            Some((name.as_str(), self.clock.now().since(since)))
+        })
+    }
+}
