@@ -1,6 +1,8 @@
 //! Equal seeds give equal traces: twice in one process, on every machine (the golden hashes), with and
 //! without checks, and from a fork.
 
+mod rare_branches;
+
 use core::ops::Range;
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -148,7 +150,7 @@ fn broadcast_traces_match_their_golden_hashes() -> Checked {
 
 /// The seeds whose trace hashes are stored as golden values. Together, their fault plans contain every kind
 /// of operation that can be generated. Most plans use few members, to keep the test fast.
-const PINNED_SEEDS: [(Generator, &[u64]); 10] = [
+const PINNED_SEEDS: [(Generator, &[u64]); 11] = [
     (Generator::Only(Plans::Basic), &[13, 15, 32]),
     (Generator::Only(Plans::Wide), &[3, 106, 140]),
     (Generator::Only(Plans::Elections), &[48]),
@@ -157,6 +159,7 @@ const PINNED_SEEDS: [(Generator, &[u64]); 10] = [
     (Generator::Only(Plans::Store), &[54]),
     (Generator::Only(Plans::Locks), &[64]),
     (Generator::Mixed, &[67, 81, 113, 182, 197, 309, 330]),
+    (Generator::Restarts, &[8, 15]),
     (Generator::Procedures, &[0, 2]),
     (Generator::Age, &[1]),
 ];
