@@ -118,7 +118,7 @@ fn a_service_that_exits_with_a_rare_result_is_restarted() {
         }
     };
 
-    let test = bruit_sim::tokio::check(|| (), service).warm_up(secs(1)).seeds(1..4);
+    let test = bruit_sim::tokio::check(|| (), service).warm_up(secs(1)).seeds(4..10);
     test.clone().finally("all run", |run| run.nodes().count() == run.len()).run();
     let exit = test.shrink_for(Duration::ZERO).always("none exits", |run| run.notes().is_empty()).try_run();
     assert_eq!(exit.expect_err("a broadcast is rejected").extra_runs, [ExtraRun::RareResults]);

@@ -211,7 +211,8 @@ pub(super) fn ignored_back_pressure(version: Version) -> Test<Gateway> {
         })
 }
 
-/// Keeps a price in the KV store. The buggy version stores the default price if its replica has none at the start.
+/// Keeps a price in the KV store, and stores a default if there is none. The buggy version decides that as soon as it has
+/// joined, when its replica can still be empty.
 #[derive(Debug)]
 pub(super) struct Shop {
     version: Version,
@@ -219,18 +220,17 @@ pub(super) struct Shop {
 }
 
 impl App for Shop {
-    fn start(&mut self, cx: &mut Context<'_>) {
-        let is_first_start = cx.read("installed").is_none();
-        if self.version == Version::Buggy && is_first_start && cx.node().kv().get("price").is_none() {
-            drop(cx.kv([Write::put("price", "default")]));
-        }
-        cx.write("installed", []);
-    }
-
-    fn notice(&mut self, _: Notice<'_>, cx: &mut Context<'_>) {
-        let has_price = cx.node().kv().get("price").is_some_and(|price| price != b"default");
+    fn notice(&mut self, notice: Notice<'_>, cx: &mut Context<'_>) {
+        let price = cx.node().kv().get("price");
+        let has_price = price.is_some_and(|price| price != b"default");
         assert!(has_price || !self.has_seen_price, "the default has replaced a price");
         self.has_seen_price = has_price;
+
+        let is_new = matches!(notice, Notice::Joined { .. }) && cx.read("installed").is_none();
+        if self.version == Version::Buggy && is_new && cx.node().kv().get("price").is_none() {
+            drop(cx.kv([Write::put("price", "default")]));
+            cx.write("installed", []);
+        }
     }
 }
 

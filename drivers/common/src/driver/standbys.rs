@@ -9,23 +9,18 @@ use std::time::Duration;
 use bruit_core::locks::LockState;
 use bruit_core::quorum::QuorumState;
 use bruit_core::registers::RegisterState;
-use bruit_core::{Generation, Node, Notice, Time};
+use bruit_core::{Node, Notice, Time};
 
 use super::Driver;
 
 #[derive(Debug, Default)]
 pub(super) struct Standbys {
     /// The requested locks whose records this member has not read.
-    requests: BTreeMap<String, Standby>,
-    /// The latest change of the quorum state, or the latest sign of a recovery.
+    ///
+    /// Each has the time of its request, or of the end of another member's turn. That is `None` during the turn.
+    requests: BTreeMap<String, Option<Time>>,
+    /// The latest change of the quorum state or the roster, or the latest sign of a recovery.
     disturbed_at: Time,
-}
-
-#[derive(Debug)]
-struct Standby {
-    /// The time of the request, or of the end of another member's turn. It is `None` during that turn.
-    since: Option<Time>,
-    generation: Generation,
 }
 
 impl Standbys {
@@ -35,8 +30,7 @@ impl Standbys {
             self.requests.retain(|name, _| requested.contains(&name.as_str()));
         }
 
-        let standby = Standby { since: Some(node.now()), generation: node.quorum().life() };
-        self.requests.insert(name.to_owned(), standby);
+        self.requests.insert(name.to_owned(), Some(node.now()));
     }
 
     /// Ends the watch on a schedule, because this member may run it from now on.
@@ -48,13 +42,14 @@ impl Standbys {
     pub(super) fn on_notice(&mut self, notice: &Notice<'_>, now: Time) {
         match notice {
             Notice::Standing { .. }
+            | Notice::Roster { .. }
             | Notice::RegistersReplaced { .. }
             | Notice::RegisterState(RegisterState::NeedsRecovery(_)) => self.disturbed_at = now,
             Notice::Lock { name, state } => {
-                let Some(standby) = self.requests.get_mut(&**name) else { return };
-                standby.since = match state {
-                    LockState::Held { .. } => standby.since.or(Some(now)),
-                    LockState::Waiting { holder: None } => standby.since,
+                let Some(since) = self.requests.get_mut(&**name) else { return };
+                *since = match state {
+                    LockState::Held { .. } => since.or(Some(now)),
+                    LockState::Waiting { holder: None } => *since,
                     _ => None,
                 };
             }
@@ -68,10 +63,9 @@ impl Driver {
     /// held it, or has seen that nobody did.
     #[doc(hidden)]
     pub fn uncontested_standbys(&self) -> impl Iterator<Item = (&str, Duration)> {
-        let quorum = self.node.quorum();
-        self.standbys.requests.iter().filter_map(move |(name, standby)| {
-            let is_certain = quorum.quorum_state() == QuorumState::Up && quorum.life() == standby.generation;
-            let since = standby.since.filter(|_| is_certain)?.max(self.standbys.disturbed_at);
+        let is_up = self.node.quorum().quorum_state() == QuorumState::Up;
+        self.standbys.requests.iter().filter_map(move |(name, since)| {
+            let since = since.filter(|_| is_up)?.max(self.standbys.disturbed_at);
             Some((name.as_str(), self.clock.now().since(since)))
         })
     }

@@ -58,8 +58,9 @@ pub(crate) fn add_many_requests(plan: &mut Plan) {
     }
 }
 
-/// Adds about half of these faults of a deployment.
-pub(crate) fn add_deployment_faults(plan: &mut Plan, kinds: &[Kind], has_requests: bool) {
+/// Adds about half of these faults of a deployment. The cluster grows to at most `nodes_max` members, because a test may
+/// rely on that bound.
+pub(crate) fn add_deployment_faults(plan: &mut Plan, kinds: &[Kind], nodes_max: u32, has_requests: bool) {
     let mut builder = PlanBuilder {
         random: Random::of(plan.seed, Purpose::Requests, 8),
         nodes: plan.nodes,
@@ -68,10 +69,17 @@ pub(crate) fn add_deployment_faults(plan: &mut Plan, kinds: &[Kind], has_request
         acts: Vec::new(),
         reserved: Vec::new(),
     };
-    for kind in kinds {
+    let room = nodes_max.saturating_sub(plan.nodes);
+    for kind in kinds.iter().filter(|kind| **kind != Kind::LateJoins || room > 0) {
         if builder.random.chance(500_000) {
             builder.add_application_acts(*kind);
             plan.kinds.push(*kind);
+        }
+    }
+
+    for act in &mut builder.acts {
+        if let Op::Spawn { count, .. } = &mut act.op {
+            *count = room.min(*count);
         }
     }
 

@@ -115,6 +115,7 @@ impl<P: Process + fmt::Debug + 'static> Runner<'_, P> {
             extra::add_deployment_faults(
                 &mut plan,
                 &self.unlisted_deployment_faults(),
+                *self.options.nodes.end(),
                 self.target.has_workload(),
             );
         }
