@@ -2,6 +2,8 @@
 
 use super::{By, Mutant};
 
+const THREE_VOTERS: &str = "coordination::election::voter::tests::three_voters_never_elect_two_leaders";
+
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "only-processes-confirm-a-first-roster",
@@ -44,7 +46,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["J9"],
         patches: &[(
             "core/src/coordination/admin/stop_check.rs",
-            "!self.election.has_written(serial)",
+            "!self.election.voter.has_written(serial)",
             "false",
         )],
         by: By::Unit(
@@ -85,9 +87,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "(!knows_votes).then_some(now)",
             "(!knows_votes && knows_votes).then_some(now)",
         )],
-        by: By::Model(
-            "coordination::election::tests::recovery_model::lease_change::a_change_of_the_lease_gives_no_two_leaders_or_holders",
-        ),
+        by: By::Unit(THREE_VOTERS),
     },
     Mutant {
         name: "a-restart-ends-the-abstention-of-a-rejoin",
@@ -97,9 +97,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "has_ballot && self.history.complete_for.is_some()",
             "has_ballot",
         )],
-        by: By::Model(
-            "coordination::election::tests::recovery_model::lease_change::a_change_of_the_lease_gives_no_two_leaders_or_holders",
-        ),
+        by: By::Unit(THREE_VOTERS),
     },
     Mutant {
         name: "a-voter-that-rejoins-trusts-its-ballot",
@@ -109,8 +107,22 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.on_started(false, now);",
             "self.on_started(true, now);",
         )],
-        by: By::Model(
-            "coordination::election::tests::recovery_model::lease_change::a_change_of_the_lease_gives_no_two_leaders_or_holders",
-        ),
+        by: By::Unit(THREE_VOTERS),
+    },
+    Mutant {
+        name: "a-rejoin-keeps-the-history-complete",
+        checks: &["E3"],
+        patches: &[("core/src/coordination/election/waits.rs", "self.on_history_lost(now);", "")],
+        by: By::Unit(THREE_VOTERS),
+    },
+    Mutant {
+        name: "a-restart-resumes-the-votes-from-before-a-rejoin",
+        checks: &["E25"],
+        patches: &[(
+            "core/src/coordination/election/voter/start.rs",
+            "self.ballot.cover(0, 0, out);",
+            "_ = out;",
+        )],
+        by: By::Unit(THREE_VOTERS),
     },
 ];

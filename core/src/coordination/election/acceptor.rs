@@ -47,6 +47,8 @@ pub(crate) struct Vote {
     pub(crate) promised: u64,
     /// How much longer the voter expects to refuse requests.
     pub(crate) wait: Duration,
+    /// In a granted vote on a Prepare, whether the voter's history is complete (rule E3).
+    pub(crate) has_complete_history: bool,
 }
 
 /// A lease that this voter has granted.
@@ -155,7 +157,13 @@ impl Acceptor {
             self.grant = Some(Grant { owner, round, until });
             self.leases_ended_below_round = self.leases_ended_below_round.max(round);
         }
-        Some(Vote { ticket, granted, promised: self.promised.max(self.floor), wait })
+        Some(Vote {
+            ticket,
+            granted,
+            promised: self.promised.max(self.floor),
+            wait,
+            has_complete_history: false,
+        })
     }
 
     /// Ends the lease of a process that has left. Returns whether that process had a valid lease.
