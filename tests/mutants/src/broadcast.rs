@@ -51,9 +51,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "last-questions-never-end",
         checks: &["CS11"],
         patches: &[(
-            REPAIR,
-            "            schedule.poll = None;\n            schedule.sources.take_next(",
-            "            schedule.sources.take_next(",
+            "core/src/data/broadcast/repair/schedule.rs",
+            "        self.poll = None;\n        self.sources.take_next(",
+            "        self.sources.take_next(",
         )],
         by: By::Unit(
             "data::broadcast::tests::polls::repair_requests_stay_rate_limited_after_an_overdue_message_arrives",
@@ -209,8 +209,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB10", "CB3"],
         patches: &[(
             REPAIR,
-            "        let is_polling = age >= settings.lost_after;\n",
-            "        let is_polling = age >= settings.lost_after * 10_000;\n",
+            "gap.age >= bcx.settings().lost_after;",
+            "gap.age >= bcx.settings().lost_after * 10_000;",
         )],
         by: By::Sweep,
     },

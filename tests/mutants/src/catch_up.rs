@@ -28,8 +28,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["D12"],
         patches: &[(
             "core/src/data/kv/initial_sync.rs",
-            "progress: self.sync_request.progress,\n            source: self.likely_sources(peers).pop().filter(|_| may_fetch),",
-            "progress: self.sync_request.synced_peer.zip(self.sync_request.synced_peer_at), source: None,",
+            "progress: self.initial_sync.progress,\n            source: self.likely_sources(peers).pop().filter(|_| may_fetch),",
+            "progress: self.initial_sync.synced_peer.zip(self.initial_sync.synced_peer_at), source: None,",
         )],
         by: By::Scenario("catch_up::simultaneous_joiners_are_ready_only_with_all_keys"),
     },
