@@ -117,7 +117,8 @@ fn roll_out_key_file(lan: &mut Lan, order: &[u32], keys: &[u8], unencrypted: boo
 }
 
 fn all_keyrings_match(lan: &Lan, keys: usize, unencrypted: bool) -> bool {
-    let read = |node: &Node| node.keyring().map(|keyring| (keyring.ids().count(), keyring.reads_unsealed()));
+    let read =
+        |node: &Node| node.keyring().map(|keyring| (keyring.ids().count(), keyring.accepts_unencrypted()));
     lan.sim.cluster().nodes().all(|(_, node)| read(node) == Some((keys, unencrypted)))
 }
 

@@ -165,7 +165,7 @@ impl Harness {
         dispatch(&mut self.node, event, self.now, &mut self.out);
 
         let quorum = self.node.quorum();
-        let generation = quorum.life();
+        let generation = quorum.generation();
         let version = quorum.version();
         let now = (generation.turn(), version, generation);
         let before = (self.generation.turn(), self.version, self.generation);

@@ -69,7 +69,7 @@ fn forge(voters: &mut Voters, choices: &mut Choices<'_>) {
     let mut framed = if high == 0 { vec![low] } else { vec![low | 0x80, high] };
     framed.extend(body);
 
-    let origin = voters.nodes[route.to].quorum().life().origin();
+    let origin = voters.nodes[route.to].quorum().generation().origin();
     let mut encoded = Vec::new();
     Message::from(RegisterBatch::new(origin, &framed)).encode(&mut encoded);
     voters.inject(route, &encoded);

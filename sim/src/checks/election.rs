@@ -64,7 +64,7 @@ pub(super) fn token(index: Index, cx: &CheckContext<'_>) -> Option<u64> {
 
 /// Returns the generation of a process's roster. Releases without generations report `Generation::UNKNOWN`.
 pub(super) fn generation_of(index: Index, cx: &CheckContext<'_>) -> Generation {
-    cx.node(index).map_or(Generation::UNKNOWN, |node| node.quorum().life())
+    cx.node(index).map_or(Generation::UNKNOWN, |node| node.quorum().generation())
 }
 
 /// Returns the roster change that a command requests.

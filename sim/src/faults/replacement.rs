@@ -95,7 +95,7 @@ fn can_admit_replicas(node: &Node, cluster: &Cluster<Node>) -> bool {
     let mut listed = node.quorum().roster().into_iter().flat_map(|roster| roster.nodes.keys());
 
     listed.all(|id| !node.quorum().votes(*id) || voters().any(|(_, voter)| voter.id() == *id))
-        && voters().any(|(_, voter)| voter.election().stands())
+        && voters().any(|(_, voter)| voter.election().is_candidate())
 }
 
 fn wait_until_ready(sim: &mut Sim<Node>) -> Result<(), Violation> {

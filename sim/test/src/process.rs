@@ -170,6 +170,6 @@ impl Process for Node {
     }
 
     fn unlock(&mut self, keys: &Keyring) {
-        Self::unlock(self, keys).expect("the keyring has every key of the run");
+        Self::restore_keys(self, keys).expect("the keyring has every key of the run");
     }
 }

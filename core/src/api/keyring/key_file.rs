@@ -142,7 +142,10 @@ mod tests {
             format!("{one}\n{two}\n{one}\nunsealed\n{one}\n"),
         ] {
             let keyring: Keyring = text.parse().expect("the keyring is valid");
-            assert!(keyring.ids().eq(ids) && keyring.reads_unsealed() && keyring.has_keys(), "{keyring:?}");
+            assert!(
+                keyring.ids().eq(ids) && keyring.accepts_unencrypted() && keyring.has_keys(),
+                "{keyring:?}"
+            );
         }
     }
 

@@ -198,7 +198,8 @@ impl Services<'_> {
             }
             Rejected::RosterSleeps(_) => missing_majority(),
             Rejected::NotLeader | Rejected::RecoveryNeedsLeader if self.known_leader(cx).is_none() => {
-                let lacks_majority = explainer.missing_votes().is_some() || self.quorum_view().sleeps();
+                let lacks_majority =
+                    explainer.missing_votes().is_some() || self.quorum_view().is_unverified();
                 if lacks_majority { missing_majority() } else { Some(ELECTION.into()) }
             }
             _ => None,

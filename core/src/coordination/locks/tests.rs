@@ -230,7 +230,7 @@ fn delayed_grant_of_a_replaced_generation_is_ignored() {
 
     lan.set_broken_links([(1, 2)]);
     lan.command(2, Command::AddPeer(addr(3)));
-    while lan.nodes[&2].quorum().life() != lan.nodes[&3].quorum().life() {
+    while lan.nodes[&2].quorum().generation() != lan.nodes[&3].quorum().generation() {
         assert!(lan.now < Time::from_secs(140), "the clusters do not merge");
         lan.run(1);
     }

@@ -147,8 +147,8 @@ impl Seal {
     }
 
     /// Restores the keys of a deserialised node, because serialisation keeps only the key ids.
-    pub(crate) fn unlock(&mut self, keys: &Keyring) -> Result<(), KeyId> {
-        self.keyring.unlock(keys)
+    pub(crate) fn restore_keys(&mut self, keys: &Keyring) -> Result<(), KeyId> {
+        self.keyring.restore_keys(keys)
     }
 
     /// Authenticates and decrypts a datagram, or accepts it unencrypted if the keyring allows that. `boot` is
@@ -157,7 +157,7 @@ impl Seal {
     /// The caller must not use the datagram's content before this succeeds (rule F2).
     pub(crate) fn open(&mut self, bytes: &[u8], boot: u64, now: Time) -> Result<Opened, DecodeError> {
         let key = match wire::protection(bytes)? {
-            Protection::Checksum if self.keyring.reads_unsealed() => KeyId::UNSEALED,
+            Protection::Checksum if self.keyring.accepts_unencrypted() => KeyId::UNSEALED,
             Protection::Checksum => return Err(DecodeError::Unsealed),
             Protection::Seal(id) => id,
         };

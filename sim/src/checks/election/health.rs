@@ -89,12 +89,14 @@ impl Health {
 
         for (index, node) in members(cx) {
             let quorum = node.quorum();
-            if cx.nodes.is_translated() || quorum.roster().is_some() && quorum.life() != latest.life() {
+            if cx.nodes.is_translated()
+                || quorum.roster().is_some() && quorum.generation() != latest.generation()
+            {
                 self.cluster_disturbed_at = cx.at;
             }
 
             let has_roster = quorum.version() == latest.version()
-                && !quorum.sleeps()
+                && !quorum.is_unverified()
                 && cx.world.voters.is_confirmed(node);
             let has_fault = is_late(index, cx.nodes) || cx.world.changes.failing_disks.contains(&index);
 
@@ -146,7 +148,7 @@ impl Health {
         }
 
         let absent = seats().count() - voters.len();
-        let stands = |voter: &Index| cx.node(*voter).is_some_and(|node| node.election().stands());
+        let stands = |voter: &Index| cx.node(*voter).is_some_and(|node| node.election().is_candidate());
         if voters.len() <= absent || !voters.iter().any(stands) {
             return None;
         }

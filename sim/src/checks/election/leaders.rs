@@ -79,7 +79,7 @@ impl Leaders {
 
         let needs_quorum = is_leased || cx.config.election.needs_quorum;
         let may_lead = |(index, node): (Index, &Node)| {
-            let stands = node.election().stands()
+            let stands = node.election().is_candidate()
                 && !is_hidden(node)
                 && (!is_leased || can_win(node))
                 && (!needs_quorum || node.quorum().quorum_state() == bruit_core::quorum::QuorumState::Up);

@@ -37,7 +37,7 @@ impl Generations {
         let is_authorized = self.authorized.remove(&index);
         let Some(node) = cx.node(index) else { return Ok(()) };
         let quorum = node.quorum();
-        let origin = quorum.life().origin();
+        let origin = quorum.generation().origin();
         self.holders.insert((origin, node.id()), cx.at);
         let Some(roster) = quorum.roster() else { return Ok(()) };
 
@@ -54,7 +54,7 @@ impl Generations {
         let is_created = self.may_create.remove(&index) && !self.first_seen.contains_key(&origin);
         let is_authorized = is_authorized || is_created;
         self.first_seen.entry(origin).or_insert(cx.at);
-        if quorum.sleeps() {
+        if quorum.is_unverified() {
             self.followed.remove(&index);
             return Ok(());
         }
@@ -69,7 +69,7 @@ impl Generations {
                 let text = format!(
                     "uses a roster of generation {} from a disk, but no majority of its voters is \
                      present",
-                    quorum.life()
+                    quorum.generation()
                 );
                 return cx.fail(index, text);
             }
@@ -116,7 +116,7 @@ impl Generations {
 /// Returns whether a node follows a roster without a generation, because its release predates generations.
 fn predates_generations(node: &Node) -> bool {
     let quorum = node.quorum();
-    quorum.roster().is_some() && !quorum.sleeps() && quorum.life().is_unknown()
+    quorum.roster().is_some() && !quorum.is_unverified() && quorum.generation().is_unknown()
 }
 
 /// Returns whether a member whose release predates generations follows this roster.

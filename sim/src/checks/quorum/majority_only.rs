@@ -54,7 +54,7 @@ impl MajorityOnly {
         // Rosters restored from disk may differ until their voters or an operator verify them (rule E17).
         let follows = |node: &Index| {
             let quorum = cx.node(*node).map(bruit_core::Node::quorum);
-            quorum.is_some_and(|quorum| quorum.roster().is_some() && !quorum.sleeps())
+            quorum.is_some_and(|quorum| quorum.roster().is_some() && !quorum.is_unverified())
         };
         let other = members.iter().find(|other| version(other) != version(&index));
         if is_end_of_run
@@ -72,11 +72,13 @@ impl MajorityOnly {
         let generation = |node: &Index| generation_of(*node, cx);
         let has_lost_disk = |node: &Index| generation(node).is_unknown();
         let is_undisputed =
-            members.iter().all(|member| generation(member) == quorum.life() || has_lost_disk(member));
+            members.iter().all(|member| generation(member) == quorum.generation() || has_lost_disk(member));
         // A voter helps to verify a restored roster only if the voter has the same generation or has lost its
         // disk.
         let counts = |member: &Index| {
-            !quorum.sleeps() || generation(member) == quorum.life() || is_undisputed && has_lost_disk(member)
+            !quorum.is_unverified()
+                || generation(member) == quorum.generation()
+                || is_undisputed && has_lost_disk(member)
         };
         let runs = |id| members.iter().any(|member| cx.world.id(*member) == id && counts(member));
 

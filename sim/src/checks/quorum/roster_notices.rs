@@ -42,7 +42,7 @@ impl RosterNotices {
         let reported = self.processes.entry(index).or_default();
 
         let archived = core::mem::take(&mut reported.archived);
-        let generation = node.quorum().life();
+        let generation = node.quorum().generation();
         let version = node.quorum().version();
         let last = reported
             .last_roster
@@ -60,7 +60,7 @@ impl RosterNotices {
         }
 
         let now = cx.nodes.local_now(index);
-        if !node.quorum().sleeps() || node.phase() != Phase::Running {
+        if !node.quorum().is_unverified() || node.phase() != Phase::Running {
             reported.unverified_since = None;
             return Ok(());
         }
@@ -123,7 +123,7 @@ mod tests {
     fn two_generations_may_be_archived_in_one_call() {
         let mut history = Fixture::new(1, "CQ4");
         let node = unverified_node();
-        let first = node.quorum().life();
+        let first = node.quorum().generation();
         let version = node.quorum().version();
         history.sets_node(0, node).assert_passes();
 

@@ -45,8 +45,9 @@ pub(super) fn steady_for_registers(before: Time, cx: &CheckContext<'_>) -> Optio
     let steady = cx.steady_since(before)?;
     let nodes = || steady.members.iter().filter_map(|index| cx.node(*index));
 
-    let generation = nodes().next()?.quorum().life();
-    let shares_roster = nodes().all(|node| node.quorum().life() == generation && !node.quorum().sleeps());
+    let generation = nodes().next()?.quorum().generation();
+    let shares_roster =
+        nodes().all(|node| node.quorum().generation() == generation && !node.quorum().is_unverified());
     // An older release does not forward register messages.
     let lacks_route = steady.has_broken_link && nodes().any(is_old_release);
     (shares_roster && !lacks_route).then_some(steady)

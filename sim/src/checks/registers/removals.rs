@@ -30,7 +30,7 @@ pub(crate) struct SafeRemovals {
 impl SafeRemovals {
     fn on_roster(&mut self, index: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(node) = cx.node(index) else { return Ok(()) };
-        let generation = node.quorum().life();
+        let generation = node.quorum().generation();
         let voters = voters_of(node);
 
         let before = self.rosters.insert(index, (generation, voters.clone()));

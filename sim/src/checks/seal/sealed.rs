@@ -24,7 +24,7 @@ impl Check<CheckContext<'_>> for Sealed {
             return cx.fail(from, text);
         }
 
-        let must_encrypt = node.keyring().is_some_and(|keyring: &Keyring| !keyring.reads_unsealed());
+        let must_encrypt = node.keyring().is_some_and(|keyring: &Keyring| !keyring.accepts_unencrypted());
         let is_encrypted = describe(bytes).is_ok_and(|datagram| datagram.key != KeyId::UNSEALED);
         if must_encrypt && !is_encrypted {
             return cx.fail(from, "sent an unencrypted datagram, although its key file requires encryption");

@@ -257,9 +257,9 @@ fn one_operation_recovers_from_a_majority_that_has_just_crashed() {
         let recovery = AdminOp::RecoverMajority(node_ids(&[1]));
         assert_eq!(cluster.run(recovery.clone()), AdminResponse::Recovered { keys });
 
-        let generation = cluster.lan.nodes[&1].quorum().life();
+        let generation = cluster.lan.nodes[&1].quorum().generation();
         assert_eq!(cluster.run(recovery), AdminResponse::Recovered { keys });
-        assert_eq!(cluster.lan.nodes[&1].quorum().life(), generation, "a repetition forces nothing");
+        assert_eq!(cluster.lan.nodes[&1].quorum().generation(), generation, "a repetition forces nothing");
         cluster.put("second");
     }
 }

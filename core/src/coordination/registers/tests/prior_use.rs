@@ -297,5 +297,5 @@ fn later_force_outranks_an_earlier_one_that_dropped_voters() {
 
     cluster.lan.side.clear();
     cluster.lan.run(60_000);
-    assert_eq!([1, 3].map(|id| cluster.lan.nodes[&id].quorum().life().turn()), [2, 2]);
+    assert_eq!([1, 3].map(|id| cluster.lan.nodes[&id].quorum().generation().turn()), [2, 2]);
 }

@@ -61,7 +61,7 @@ fn leaders(lan: &Lan) -> usize {
 
 #[track_caller]
 fn assert_one_generation_with_a_leader(lan: &Lan) {
-    let mut generations: Vec<_> = lan.nodes.values().map(|node| node.quorum().life()).collect();
+    let mut generations: Vec<_> = lan.nodes.values().map(|node| node.quorum().generation()).collect();
     generations.dedup();
     assert_eq!((generations.len(), leaders(lan)), (1, 1));
 }

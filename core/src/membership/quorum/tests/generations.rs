@@ -65,7 +65,7 @@ impl Lan {
     }
 
     fn generation(&self, id: u64) -> Generation {
-        self.nodes[&id].quorum().life()
+        self.nodes[&id].quorum().generation()
     }
 }
 
@@ -150,9 +150,9 @@ fn restored_roster_takes_effect_only_when_voters_of_its_generation_return() {
     lan.run(200_000);
 
     assert!(lan.nodes[&3].quorum().roster().is_none(), "an unverified roster does not spread");
-    assert!(lan.nodes[&2].quorum().sleeps());
+    assert!(lan.nodes[&2].quorum().is_unverified());
     let quorum = lan.nodes[&1].quorum();
-    assert!(quorum.sleeps() && quorum.roster().is_some());
+    assert!(quorum.is_unverified() && quorum.roster().is_some());
     assert_eq!(quorum.reason(), Reason::RosterSleeps(Tally { up: 1, voters: 2 }));
     assert_eq!(
         quorum.reason().to_string(),
@@ -196,7 +196,7 @@ fn stale_member_map_is_withheld_even_without_a_quorum() {
     lan.command(2, Command::Write(std::vec![Write::put("new", "prod")]));
     lan.run(100_000);
 
-    assert!([1, 2, 3].iter().all(|id| lan.nodes[id].quorum().sleeps()));
+    assert!([1, 2, 3].iter().all(|id| lan.nodes[id].quorum().is_unverified()));
     let has_key = |key| [1, 2, 3].map(|id| lan.nodes[&id].store().get(NodeId(2), key).is_some());
     assert_eq!((has_key("db"), has_key("new")), ([false, true, false], [true; 3]));
     assert!([1, 2, 3].iter().all(|id| lan.notices_of(*id, as_archived).is_empty()));
@@ -346,7 +346,7 @@ fn member_map_from_a_legacy_disk_is_kept_while_voters_are_missing() {
     lan.restart(3, 9, old);
     lan.run(100_000);
 
-    assert!([1, 2].iter().all(|id| lan.nodes[id].quorum().sleeps()));
+    assert!([1, 2].iter().all(|id| lan.nodes[id].quorum().is_unverified()));
     assert_eq!(lan.notices_of(3, as_archived), []);
     assert!([1, 2, 3].iter().all(|id| lan.nodes[id].store().get(NodeId(3), "k").is_some()));
 }
@@ -500,10 +500,10 @@ fn forcing_an_unchanged_roster_verifies_it() {
     let mut lan = Lan::with(0, &config());
     lan.restart(1, 9, cluster(2, &voters([1, 2]), 0).disk(1));
     lan.run(20_000);
-    assert!(lan.nodes[&1].quorum().sleeps());
+    assert!(lan.nodes[&1].quorum().is_unverified());
 
     lan.command(1, Command::ChangeRoster(RosterChange::Force(voters([1, 2]))));
-    assert!(!lan.nodes[&1].quorum().sleeps());
+    assert!(!lan.nodes[&1].quorum().is_unverified());
 }
 
 // Rule E17.
@@ -523,8 +523,8 @@ fn roster_without_a_generation_is_verified_only_when_all_records_are_known() {
     lan.restart(3, 9, lan.disk(3));
     for _ in 0..10_000 {
         let node = &lan.nodes[&3];
-        assert!(node.quorum().sleeps() || node.subsystems().membership.peers().has_converged());
+        assert!(node.quorum().is_unverified() || node.subsystems().membership.peers().has_converged());
         lan.run(1);
     }
-    assert!(!lan.nodes[&3].quorum().sleeps());
+    assert!(!lan.nodes[&3].quorum().is_unverified());
 }

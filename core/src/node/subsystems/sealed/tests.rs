@@ -182,8 +182,8 @@ fn deserialised_node_sends_nothing_until_keys_are_restored() {
     let at = node.next_wake().expect("the node is running");
     assert!(!node.clone().handle(Event::Tick, at).iter().any(is_sent));
 
-    assert_eq!(node.unlock(&keyring(&[2])), Err(key(1).id()));
-    assert_eq!(node.unlock(&keyring(&[2, 1])), Ok(()));
+    assert_eq!(node.restore_keys(&keyring(&[2])), Err(key(1).id()));
+    assert_eq!(node.restore_keys(&keyring(&[2, 1])), Ok(()));
     let expected = lan.nodes.get_mut(&2).expect("the node is running").handle(Event::Tick, at);
     assert_eq!(node.handle(Event::Tick, at), expected);
 }

@@ -59,7 +59,7 @@ impl Lan {
         self.dropped_kinds.extend([Kind::RosterPart, Kind::Forward]);
         self.command(1, Command::AddPeer(addr(id)));
         self.run(10_000);
-        assert!(self.nodes[&1].member(NodeId(4)).is_some() && self.nodes[&4].quorum().sleeps());
+        assert!(self.nodes[&1].member(NodeId(4)).is_some() && self.nodes[&4].quorum().is_unverified());
         self.assert_nothing_from_staging(&[1, 2, 3]);
 
         self.dropped_kinds.clear();
@@ -314,7 +314,7 @@ fn a_withheld_map_passes_a_broken_link_without_its_deleted_keys() {
     }
 
     let node = &lan.nodes[&7];
-    assert!(node.quorum().sleeps());
+    assert!(node.quorum().is_unverified());
     assert_eq!(node.store().map(NodeId(5), "").count(), 39);
 }
 
