@@ -66,6 +66,8 @@ jobs:
       - uses: dtolnay/rust-toolchain@1.95.0
         with:
           targets: ${{ matrix.target }}
+      - if: contains(matrix.target, 'musl')
+        run: sudo apt-get update && sudo apt-get install --yes musl-tools
       - run: .ci/release "$TARGET"
       - run: .ci/release quick-start target/dist/*.tar.gz
       - uses: actions/upload-artifact@v7

@@ -25,7 +25,7 @@ const CORE_LAYERS: [(&str, &[&str]); 9] = [
 ];
 
 /// The modules of `drivers/common`, the lowest first.
-const DRIVER_LAYERS: [&str; 15] = [
+const DRIVER_LAYERS: [&str; 16] = [
     "base",
     "disk",
     "discovery",
@@ -37,6 +37,7 @@ const DRIVER_LAYERS: [&str; 15] = [
     "monitoring",
     "driver",
     "socket",
+    "transport",
     "handle",
     "setup",
     "host",

@@ -6,6 +6,8 @@
 # Every option of `bruit agent` can be set with an environment variable, such as BRUIT_JOIN or BRUIT_ADVERTISE.
 
 FROM rust:1-slim-trixie AS build
+# The cryptography of TLS is written in C.
+RUN apt-get update && apt-get install --yes --no-install-recommends musl-tools
 WORKDIR /src
 COPY . .
 # The binary is static, so that other images can copy it.
@@ -25,7 +27,7 @@ COPY --from=binary /bruit /usr/local/bin/bruit
 USER 7946
 ENV BRUIT_CONTROL=/run/bruit/agent.sock BRUIT_STATE=/var/lib/bruit
 VOLUME /var/lib/bruit
-EXPOSE 7946/udp
+EXPOSE 7946/udp 7946/tcp
 HEALTHCHECK --interval=10s --timeout=5s --start-period=15s --retries=3 \
     CMD bruit health || exit 1
 STOPSIGNAL SIGTERM

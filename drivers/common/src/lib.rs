@@ -48,6 +48,8 @@ mod setup;
 #[cfg(feature = "udp")]
 mod socket;
 mod subscriptions;
+#[cfg(feature = "tcp")]
+mod transport;
 #[cfg(feature = "udp")]
 pub mod udp;
 
@@ -87,6 +89,7 @@ pub use error::{AcquireError, JoinError, RequestError, RotateError, StartError, 
 pub use monitoring::health::{HealthWarning, WarningId};
 pub use monitoring::metrics::{Metric, Metrics};
 pub use monitoring::stop::StopReason;
+pub use options::Transport;
 pub use platform::entropy::new_key;
 pub use platform::memory::MemoryNetwork;
 pub use platform::runtime::{Runtime, Socket, Waiting};
@@ -103,6 +106,9 @@ pub use subscriptions::view::View;
 
 #[doc(hidden)]
 pub use subscriptions::follow::Follows;
+#[cfg(feature = "tcp")]
+#[doc(hidden)]
+pub use transport::frames::fuzz as fuzz_frames;
 
 // The handle macros expand in other crates, and need these items there.
 #[doc(hidden)]

@@ -15,6 +15,7 @@ mod roster;
 mod runner;
 mod schedule;
 mod settings;
+mod transport;
 mod worker;
 
 use std::io;
@@ -59,9 +60,13 @@ fn test(options: &Options) -> io::Result<ExitCode> {
     };
 
     let agents = context.agents;
+    transport::prepare(&options.transport, &context.dir)?;
     let preset = options.preset.name();
     let path = dir.path().display();
-    context.log(&format!("seed {seed}, {agents} agents {network}, preset {preset}, logs in {path}"));
+    context.log(&format!(
+        "seed {seed}, {agents} agents {network}, preset {preset}, {}, logs in {path}",
+        options.transport
+    ));
     context.log(&context.settings.to_string());
     let outcome = Runner::new(Arc::clone(&context), network, options.duration).and_then(Runner::run);
     drop(cleanup);

@@ -46,6 +46,9 @@ pub(crate) struct Options {
     /// The agents' preset. The time limits scale with its lease duration
     #[arg(long, value_enum, default_value_t = Preset::Local)]
     pub(crate) preset: Preset,
+    /// How the members reach each other. With tls, the test needs openssl
+    #[arg(long, default_value = "udp", value_parser = ["udp", "tcp", "tls"], conflicts_with = "other")]
+    pub(crate) transport: String,
     /// Run on loopback without network faults, even as root
     #[arg(long)]
     pub(crate) loopback: bool,

@@ -24,6 +24,7 @@ spec:
   selector: { bruit-cluster: shop }
   ports:
     - { name: gossip, port: 7946, protocol: UDP }
+    - { name: gossip-tcp, port: 7946, protocol: TCP }
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -92,6 +93,7 @@ spec:
             - { name: BRUIT_KEYRING, value: /etc/bruit/keyring }
           ports:
             - { name: gossip, containerPort: 7946, protocol: UDP }
+            - { name: gossip-tcp, containerPort: 7946, protocol: TCP }
             - { name: metrics, containerPort: 7980 }
           # Set no CPU limit, because throttling delays probes and lease renewals. Every member holds the whole KV
           # store and all member maps, and this memory suffices for a full KV store. Raise it for large maps.
@@ -189,6 +191,7 @@ spec:
             - { name: BRUIT_KEYRING, value: /etc/bruit/keyring }
           ports:
             - { name: gossip, containerPort: 7946, protocol: UDP }
+            - { name: gossip-tcp, containerPort: 7946, protocol: TCP }
             - { name: metrics, containerPort: 7980 }
           resources:
             requests: { cpu: 100m, memory: 256Mi }

@@ -47,6 +47,7 @@ spec:
             - { name: LEDGER_HTTP, value: "0.0.0.0:8080" }
           ports:
             - { name: gossip, containerPort: 7946, protocol: UDP }
+            - { name: gossip-tcp, containerPort: 7946, protocol: TCP }
             - { name: http, containerPort: 8080 }
           resources:
             requests: { cpu: 100m, memory: 256Mi }

@@ -114,8 +114,8 @@ pub(crate) fn join(
 
     match wait {
         Some(wait) if !reports.iter().any(SeedReport::is_reached) => Err(Failure::Refused(format!(
-            "no seed responded within {}; check the addresses, the cluster name, the encryption key and that UDP \
-             is not blocked",
+            "no seed responded within {}; check the addresses, the cluster name, the transport, the encryption key and \
+             that the port is not blocked",
             format_ms(millis(wait))
         ))),
         Some(_) | None => Ok(()),

@@ -62,6 +62,7 @@ pub(crate) struct RequestHandler {
     pub(crate) locks: Arc<Locks>,
     /// The member names that were passed to `--voters`.
     pub(crate) voters: Vec<String>,
+    pub(crate) transport: bruit_driver::Transport,
 }
 
 impl RequestHandler {
@@ -138,7 +139,7 @@ impl RequestHandler {
                 Ok(Reply::Status(Box::new(status.with_warnings(self.health_warnings()))))
             }
             Request::Info {} => {
-                let mut info = bruit.read(|node| InfoView::of(node, bruit.clock().now()));
+                let mut info = bruit.read(|node| InfoView::of(node, &self.transport, bruit.clock().now()));
                 let standbys = bruit.uncontested_standbys().into_iter();
                 info.uncontested_ms = standbys.map(|(name, time)| (name, millis(time))).collect();
                 info.health = info.health.with_warnings(&self.health_warnings());

@@ -149,7 +149,7 @@ fn advice(notice: &Notice<'_>, context: &LogContext<impl Fn(NodeId) -> MemberDet
         Notice::SeedSilent { .. } => {
             let key = match keys {
                 Some(keys) => format!("; check that the seed has a key from {keys}"),
-                None => "; if the cluster is encrypted, pass --keyring".to_owned(),
+                None => "; if the cluster has a keyring, pass --keyring".to_owned(),
             };
             // Seeds respond to the advertised address, so a wrong --advertise looks like a blocked port.
             let own = member(*own_id).addr.filter(|own| !own.ip().is_unspecified());
@@ -463,7 +463,7 @@ mod tests {
         );
         assert_eq!(
             message(unreached(None, Some(NodeId(2)))),
-            "web-1 does not respond at 10.0.0.1:7946, but is reachable through other members (now web-2); check whether UDP is blocked between the two hosts"
+            "web-1 does not respond at 10.0.0.1:7946, but is reachable through other members (now web-2); check whether the port is blocked between the two hosts"
         );
         assert_eq!(
             message(Notice::ReachedAgain { id: NodeId(1), addr: addr(1) }),
@@ -472,7 +472,7 @@ mod tests {
 
         assert_eq!(
             message(Notice::NotReachedBy { id: NodeId(1) }),
-            "web-1 gets no response from this member at 10.0.0.9:7946; check that UDP passes in both directions: from \
+            "web-1 gets no response from this member at 10.0.0.9:7946; check that the port is open in both directions: from \
              web-1 to this member, and back"
         );
         assert_eq!(
@@ -503,7 +503,7 @@ mod tests {
 
         let silent = || Notice::SeedSilent { addr: addr(1), tries: 3 };
         assert!(message(silent()).contains("check that the seed has a key from /etc/bruit/keyring"));
-        assert!(text(&[], silent()).contains("if the cluster is encrypted, pass --keyring"));
+        assert!(text(&[], silent()).contains("if the cluster has a keyring, pass --keyring"));
     }
 
     #[test]

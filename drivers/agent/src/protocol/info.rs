@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use bruit_driver::Transport;
 use bruit_udp::core::{Node, Time};
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +32,11 @@ pub(crate) struct InfoView {
     members: BTreeMap<String, usize>,
     pub(crate) health: HealthView,
     leader: LeaderView,
+    /// Whether this member has a keyring, or accepts only TLS.
     encrypted: bool,
+    /// Empty for UDP alone.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    transport: String,
     /// The locks that the leader has asked this member to yield, because it has a bad link.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) yielding: Vec<String>,
@@ -41,7 +46,7 @@ pub(crate) struct InfoView {
 }
 
 impl InfoView {
-    pub(crate) fn of(node: &Node, now: Time) -> Self {
+    pub(crate) fn of(node: &Node, transport: &Transport, now: Time) -> Self {
         let me = node.me();
         let mut members = BTreeMap::new();
         for member in node.members() {
@@ -64,7 +69,8 @@ impl InfoView {
             members,
             health: HealthView::of(node, now),
             leader: LeaderView::of(node, now),
-            encrypted: node.keyring().is_some(),
+            encrypted: node.keyring().is_some() || transport.is_tls_only(),
+            transport: if transport.has_connections() { transport.to_string() } else { String::new() },
             yielding: yielding.map(str::to_owned).collect(),
             uncontested_ms: BTreeMap::new(),
         }
@@ -87,6 +93,7 @@ impl InfoView {
             ("health", self.health.text().trim_end().to_owned()),
             ("members", counts.collect::<Vec<_>>().join(", ")),
             ("leader", self.leader.text().trim_end().to_owned()),
+            ("transport", harmless(&self.transport)),
             ("encrypted", if self.encrypted { "yes" } else { "no" }.to_owned()),
         ];
 

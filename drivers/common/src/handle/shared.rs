@@ -33,10 +33,10 @@ use crate::disk::state::StateError;
 use crate::driver::{Driver, SendAnew};
 use crate::handle::stats::DriverStats;
 use crate::monitoring::metrics::{Metric, Metrics};
-use crate::socket::NodeSocket;
 use crate::socket::gso::GsoBatch;
 use crate::socket::new_port::{NewPort, start_reader};
 use crate::socket::trace::{Direction, Traced, Tracer};
+use crate::socket::{Connections, NodeSocket};
 use crate::subscriptions::responses::Responses;
 
 /// The minimum interval between attempts to find the cause of send errors.
@@ -171,6 +171,10 @@ impl<W: WakeUp> Shared<W> {
     /// Returns the socket, unless the node has stopped.
     pub(crate) fn open_socket(&self) -> Option<Arc<NodeSocket>> {
         lock(&self.send_socket).clone()
+    }
+
+    fn connections(&self) -> Option<Arc<dyn Connections>> {
+        self.open_socket()?.connections().cloned()
     }
 
     /// Converts a source address to its canonical form.
@@ -378,7 +382,8 @@ impl<W: WakeUp> Shared<W> {
 
     /// Passes the warnings about the socket to the driver, which reports them with its own.
     pub(crate) fn update_socket_warnings(&self) {
-        let warnings = lock(&self.group_sends).warning().into_iter().collect();
+        let mut warnings = self.connections().map_or_else(Vec::new, |connections| connections.warnings());
+        warnings.extend(lock(&self.group_sends).warning());
         self.lock().monitoring.socket_warnings = warnings;
     }
 
@@ -481,6 +486,9 @@ impl<W: WakeUp> Shared<W> {
         let stats = self.stats();
         let mut metrics = self.lock().metrics();
         metrics.counters.extend(stats.iter().map(|(name, value, help)| Metric::new(name, value, help)));
+        if let Some(connections) = self.connections() {
+            connections.add_metrics(&mut metrics);
+        }
         metrics
     }
 

@@ -8,6 +8,7 @@ use bruit_core::{Config, ExtendedConfig, Layers};
 
 use crate::driver::Settings;
 use crate::error::StartError;
+use crate::options::Transport;
 use crate::platform::runtime::{Runtime, Socket};
 use crate::setup::env_choices::EnvChoices;
 use crate::setup::{NodeSetup, Opened};
@@ -43,6 +44,7 @@ impl NodeSetup {
             durable_tokens: None,
             has_persistent_voters: false,
             advertise,
+            transport: Transport::udp(),
             peers_file,
             multicast,
             interface_lookup: None,

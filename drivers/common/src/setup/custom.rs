@@ -52,11 +52,21 @@ fn matches_request(requested: SocketAddr, local: SocketAddr) -> bool {
         && (requested.port() == 0 || requested.port() == local.port())
 }
 
-/// Defines the `socket` method of a driver's builder. The builder must have a field `socket`.
+/// Defines the methods `transport` and `socket` of a driver's builder. The builder must have a field `socket`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! socket_method {
     () => {
+        /// Selects TCP or mutual TLS instead of UDP. All members of a cluster need the same transport.
+        ///
+        /// With TCP or TLS, the start fails if the transport's feature is missing, or beside multicast, a custom
+        /// [`socket`](Self::socket), a custom runtime or a `Host`. A simulated test ignores the transport.
+        #[doc(alias = "TCP", alias = "TLS")]
+        pub fn transport(mut self, transport: $crate::Transport) -> Self {
+            self.setup.transport = transport;
+            self
+        }
+
         /// Sends and receives through this socket instead of UDP: your own transport, or a socket of a
         /// [`MemoryNetwork`](crate::MemoryNetwork). [`Socket`](crate::Socket) states the requirements.
         ///
@@ -66,7 +76,6 @@ macro_rules! socket_method {
         /// Finish with [`start_anywhere`](Self::start_anywhere), which then binds nothing. The other `start`
         /// methods fail if the socket does not have the given address or port. All of them fail if a
         /// multicast group is configured. [`gso`](Self::gso) has no effect.
-        #[doc(alias = "transport", alias = "TCP", alias = "TLS")]
         pub fn socket(mut self, socket: std::sync::Arc<dyn $crate::Socket>) -> Self {
             self.socket = Some(socket);
             self

@@ -3,6 +3,7 @@
 #![expect(clippy::std_instead_of_core, reason = "a test is built on std")]
 
 mod broadcast;
+mod certificates;
 mod handle;
 mod lifecycle;
 mod locks;
@@ -19,27 +20,38 @@ mod stopping;
 mod support;
 mod tasks;
 mod tcp;
+mod tls;
 mod transport;
 mod voters;
 
 /// Defines one test for each scenario and each combination of drivers. A scenario is a function whose
 /// argument gives the drivers of its three nodes. The first two combinations cover both drivers, so the others
-/// are left to the deep run.
+/// are left to the deep run. The scenarios before the semicolon also run over TCP and TLS.
 macro_rules! conformance {
-    ($($module:ident::$scenario:ident,)*) => {
-        conformance!(@cluster udp false [Udp, Udp, Udp] $($module::$scenario,)*);
-        conformance!(@cluster mixed_dedicated false [TokioDedicated, Udp, TokioMany] $($module::$scenario,)*);
-        conformance!(@cluster tokio_one_thread true [TokioOne, TokioOne, TokioOne] $($module::$scenario,)*);
-        conformance!(@cluster tokio_many_threads true [TokioMany, TokioMany, TokioMany] $($module::$scenario,)*);
-        conformance!(@cluster mixed true [Udp, TokioMany, TokioOne] $($module::$scenario,)*);
+    ($($module:ident::$scenario:ident,)* ; $($udp_module:ident::$udp_scenario:ident,)*) => {
+        conformance!(@udp $($module::$scenario,)* $($udp_module::$udp_scenario,)*);
+        conformance!(@cluster over_tcp true tcp [Udp, TokioMany, TokioOne] $($module::$scenario,)*);
+        conformance!(@cluster over_tls true tls [TokioDedicated, Udp, TokioMany] $($module::$scenario,)*);
     };
-    (@cluster $name:ident $is_long:tt [$a:ident, $b:ident, $c:ident] $($module:ident::$scenario:ident,)*) => {
+    (@udp $($scenarios:tt)*) => {
+        conformance!(@cluster udp false udp [Udp, Udp, Udp] $($scenarios)*);
+        conformance!(@cluster mixed_dedicated false udp [TokioDedicated, Udp, TokioMany] $($scenarios)*);
+        conformance!(@cluster tokio_one_thread true udp [TokioOne, TokioOne, TokioOne] $($scenarios)*);
+        conformance!(@cluster tokio_many_threads true udp [TokioMany, TokioMany, TokioMany] $($scenarios)*);
+        conformance!(@cluster mixed true udp [Udp, TokioMany, TokioOne] $($scenarios)*);
+    };
+    (
+        @cluster $name:ident $is_long:tt $transport:ident [$a:ident, $b:ident, $c:ident]
+        $($module:ident::$scenario:ident,)*
+    ) => {
         mod $name {
             use crate::support::DriverKind;
             $(#[test]
             #[cfg_attr($is_long, ignore = "long")]
             fn $scenario() {
-                crate::$module::$scenario([DriverKind::$a, DriverKind::$b, DriverKind::$c]);
+                crate::certificates::over(stringify!($transport), || {
+                    crate::$module::$scenario([DriverKind::$a, DriverKind::$b, DriverKind::$c]);
+                });
             })*
         }
     };
@@ -113,11 +125,26 @@ conformance! {
     registers::registers_are_restored_from_the_state_directory_and_the_journal,
     network::a_ping_measures_the_round_trip_time,
     network::key_from_file_and_key_from_memory_interoperate,
-    network::datagram_flood_does_not_starve_timers_or_commands,
     network::members_join_by_dns_name_and_by_peers_file,
     network::duplicate_id_is_detected_through_dns_seed,
     network::dual_stack_socket_reports_plain_ipv4_addresses,
     network::members_communicate_over_ipv6,
+    broadcast::every_member_including_the_sender_delivers_a_broadcast_once,
+    broadcast::large_payload_arrives_intact,
+    broadcast::delivery_is_reported_first_for_a_majority_then_for_all_members,
+    broadcast::a_delivery_report_lists_the_missing_members_after_a_timeout,
+    broadcast::a_broadcast_that_cannot_be_sent_is_rejected_with_the_reason,
+    broadcast::no_accepted_broadcast_is_lost_when_the_send_queue_is_full,
+    broadcast::lagging_reader_catches_up_from_recent_broadcasts,
+    broadcast::a_broadcast_reaches_every_member_with_every_preset,
+    restart::saving_broadcast_ids_periodically_prevents_duplicates_after_a_crash,
+    restart::leaving_persists_the_ids_of_delivered_broadcasts,
+    restart::saving_broadcast_ids_before_delivery_prevents_duplicates_after_a_crash,
+    restart::without_persistence_a_restarted_member_delivers_broadcasts_again,
+    restart::persisting_the_ids_of_delivered_broadcasts_requires_a_state_directory,
+    ;
+    // These need UDP, or bring their own sockets.
+    network::datagram_flood_does_not_starve_timers_or_commands,
     network::a_member_can_join_through_a_load_balancer_that_loops_back,
     network::reply_to_temporary_port_reaches_the_node,
     transport::a_cluster_recovers_from_a_partition_of_the_memory_network,
@@ -130,18 +157,5 @@ conformance! {
     multicast::main_socket_receives_multicast_on_its_own_port,
     multicast::members_discover_each_other_by_multicast,
     multicast::unusable_multicast_group_fails_the_start,
-    broadcast::every_member_including_the_sender_delivers_a_broadcast_once,
-    broadcast::large_payload_arrives_intact,
-    broadcast::delivery_is_reported_first_for_a_majority_then_for_all_members,
-    broadcast::a_delivery_report_lists_the_missing_members_after_a_timeout,
-    broadcast::a_broadcast_that_cannot_be_sent_is_rejected_with_the_reason,
-    broadcast::no_accepted_broadcast_is_lost_when_the_send_queue_is_full,
-    broadcast::lagging_reader_catches_up_from_recent_broadcasts,
-    broadcast::a_broadcast_reaches_every_member_with_every_preset,
     broadcast::one_multicast_datagram_reaches_every_member,
-    restart::saving_broadcast_ids_periodically_prevents_duplicates_after_a_crash,
-    restart::leaving_persists_the_ids_of_delivered_broadcasts,
-    restart::saving_broadcast_ids_before_delivery_prevents_duplicates_after_a_crash,
-    restart::without_persistence_a_restarted_member_delivers_broadcasts_again,
-    restart::persisting_the_ids_of_delivered_broadcasts_requires_a_state_directory,
 }

@@ -11,7 +11,8 @@ use bruit_tokio::core::wire::Kind as MessageKind;
 use bruit_tokio::{
     Answer, Broadcast, BroadcastConfig, Command, Config, DriverNotice, DriverStats, ElectionMode, Interface,
     JoinError, JournalSettings, LeftForGood, Member, MemberChange, Message, MessageId, NodeId, Notice, Query,
-    QueryEnd, RecvError, Rejected, Response, Socket, Source, StartError, Stats, Status, Traced, View,
+    QueryEnd, RecvError, Rejected, Response, Socket, Source, StartError, Stats, Status, Traced, Transport,
+    View,
 };
 use tokio::runtime;
 use tokio::sync::oneshot;
@@ -43,6 +44,8 @@ pub(crate) struct Options {
     pub(crate) election: Option<ElectionMode>,
     pub(crate) keys: Option<Keys>,
     pub(crate) socket: Option<Arc<dyn Socket>>,
+    /// Overrides the transport of the current scenario.
+    pub(crate) transport: Option<Transport>,
     /// The names of the voters, and the length of their lease.
     pub(crate) voters: Option<(Vec<&'static str>, Duration)>,
     pub(crate) new_cluster: bool,
@@ -75,7 +78,8 @@ macro_rules! builder {
         let mut extended = $driver::ExtendedConfig::default();
         extended.registers.timeout = $options.register_timeout;
 
-        let mut builder = $driver::Builder::new($name, config).extended_config(extended);
+        let transport = $options.transport.unwrap_or_else(crate::certificates::transport_of_scenario);
+        let mut builder = $driver::Builder::new($name, config).extended_config(extended).transport(transport);
         if let Some((names, _)) = $options.voters {
             builder = builder.voters(names);
         }

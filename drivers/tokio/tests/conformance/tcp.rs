@@ -1,52 +1,48 @@
-//! The transport of the example `tcp`: a cluster of both drivers runs over it, and its limits hold.
+//! The transport over TCP: its migration, its proxies, and clients that are not members.
 
-#[path = "../../examples/tcp/socket.rs"]
-mod socket;
+use std::error::Error as _;
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::thread;
+use std::time::Duration;
 
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use bruit_tokio::transport::Transport;
+use bruit_tokio::{MemberChange, MemoryNetwork, WarningId};
 
-use bruit_tokio::{MemberChange, Notice, Socket};
-use tokio::runtime;
+use crate::support::{DriverKind, Node, Options, TIMEOUT, on_either, until, wait_change};
+use crate::transport::{has, join_all, put};
 
-use self::socket::{Limits, TcpTransport};
-use crate::support::{DriverKind, Host, Options, TIMEOUT, until, wait, wait_change};
-use crate::transport::{has, join_all, put, start_on};
-
-const SHORT_TIMEOUT: Duration = Duration::from_millis(50);
-/// A timeout that is longer than any test waits, so that its expiry cannot make a test pass.
-const LONG_TIMEOUT: Duration = Duration::from_secs(3_600);
-
-fn host() -> Host {
-    Host::start(runtime::Builder::new_current_thread())
+pub(crate) fn with(transport: Transport) -> Options {
+    Options { transport: Some(transport), ..Options::default() }
 }
 
-fn transport(host: &Host, port: u16, limits: Limits) -> io::Result<Arc<dyn Socket>> {
-    host.handle.block_on(async {
-        let listener = tokio::net::TcpListener::bind(("127.0.0.1", port)).await?;
-        Ok(TcpTransport::start(listener, limits)? as Arc<dyn Socket>)
-    })
+/// Waits for a health warning, and returns its text.
+#[track_caller]
+pub(crate) fn warning(node: &Node, id: WarningId) -> String {
+    let find =
+        || on_either!(node, bruit => bruit.metrics()).warnings.into_iter().find(|warning| warning.id == id);
+    until("the warning appears", || find().is_some());
+    find().expect("the warning lasts").text
 }
 
-/// Starts a transport on a free port, and returns it with the runtime that it runs on.
-fn start(limits: Limits) -> (Arc<dyn Socket>, Host) {
-    let host = host();
-    (transport(&host, 0, limits).expect("bound"), host)
+pub(crate) fn metric(node: &Node, name: &str) -> u64 {
+    let metrics = on_either!(node, bruit => bruit.metrics());
+    metrics.counters.iter().chain(&metrics.gauges).find(|metric| metric.name == name).expect("a metric").value
 }
 
-fn no_timeouts() -> Limits {
-    Limits { stall: LONG_TIMEOUT, idle: LONG_TIMEOUT, ..Limits::default() }
+/// Returns why a node does not start.
+#[track_caller]
+pub(crate) fn start_error(options: Options) -> String {
+    let error = DriverKind::Udp.start_at("0.0.0.0:0", "a", options).err().expect("the start fails");
+    error.source().expect("the error has a cause").to_string()
 }
 
-fn connect(socket: &dyn Socket, bytes: &[u8]) -> TcpStream {
-    let mut stream = TcpStream::connect(socket.local_addr().expect("an address")).expect("connected");
+fn connect(node: &Node, bytes: &[u8]) -> TcpStream {
+    let mut stream = TcpStream::connect(node.local_addr()).expect("connected");
     stream.write_all(bytes).expect("written");
     stream
 }
 
-/// Waits until the other end closes the connection.
 #[track_caller]
 fn assert_closed(mut stream: TcpStream) {
     stream.set_read_timeout(Some(TIMEOUT)).expect("set");
@@ -54,113 +50,111 @@ fn assert_closed(mut stream: TcpStream) {
     assert!(matches!(end, Ok(_) | Err(ErrorKind::ConnectionReset)), "{end:?}");
 }
 
-/// A listener that never reads.
-fn silent_peer() -> (TcpListener, SocketAddr) {
+/// Starts a proxy that forwards each connection to `target`, and returns its address.
+fn proxy(target: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("bound");
     let addr = listener.local_addr().expect("an address");
-    (listener, addr)
-}
+    let forward = |from: &TcpStream, to: &TcpStream| {
+        let (mut from, mut to) = (from.try_clone().expect("a clone"), to.try_clone().expect("a clone"));
+        thread::spawn(move || drop((io::copy(&mut from, &mut to), to.shutdown(Shutdown::Both))));
+    };
 
-const GREETING: &[u8] = b"\0\x15bruit-tcp/1 0.0.0.0:7";
-
-#[test]
-fn a_cluster_works_over_tcp() {
-    let host = host();
-    let start = |kind, name, socket| start_on(kind, name, socket, Options::default());
-    let nodes = [(DriverKind::Udp, "a"), (DriverKind::TokioOne, "b"), (DriverKind::TokioMany, "c")]
-        .map(|(kind, name)| start(kind, name, transport(&host, 0, Limits::default()).expect("bound")));
-    join_all(&nodes);
-    let [mut a, mut b, mut c] = nodes;
-
-    let large: Vec<u8> = (0..=250).cycle().take(64 * 1_024).collect();
-    a.broadcast("large", large.clone()).expect("accepted");
-    for node in [&mut a, &mut b, &mut c] {
-        wait(
-            node,
-            "the broadcast",
-            |notice| matches!(notice, Notice::Delivered { payload, .. } if **payload == *large),
-        );
-    }
-
-    put(&b, "colour", "red");
-    until("the write replicates", || has(&a, "colour", "red") && has(&c, "colour", "red"));
-
-    let id = c.id();
-    let port = c.local_addr().port();
-    c.stop();
-    drop(c);
-    wait_change(&mut a, id, MemberChange::Down);
-    wait_change(&mut b, id, MemberChange::Down);
-
-    put(&a, "colour", "blue");
-    let c = start(
-        DriverKind::Udp,
-        "c",
-        transport(&host, port, Limits::default()).expect("the port is free again"),
-    );
-    c.join([a.local_addr()]).expect("joins");
-    until("the restarted member catches up", || has(&c, "colour", "blue"));
-    until("all are members again", || [&a, &b, &c].iter().all(|node| node.status().members == 3));
-}
-
-#[test]
-fn the_transport_reports_the_listening_address_of_a_sender() {
-    let (socket, _host) = start(Limits { connections: 1, ..no_timeouts() });
-    let _first = connect(&*socket, &[GREETING, b"\0\x02hi"].concat());
-    let from = SocketAddr::from(([127, 0, 0, 1], 7));
-    until("the frame arrives", || {
-        socket.try_recv_from(&mut [0; 8]).is_ok_and(|received| received == (2, from))
-    });
-    assert_closed(connect(&*socket, b""));
-
-    let first = silent_peer();
-    let second = silent_peer();
-    assert!(socket.try_send_to(b"x", first.1).is_ok());
-    assert!(socket.try_send_to(b"x", second.1).is_err());
-    drop(first.0.accept().expect("connected"));
-    until("a closed connection frees its slot", || socket.try_send_to(b"x", second.1).is_ok());
-}
-
-#[test]
-fn bad_greeting_or_oversized_frame_closes_connection() {
-    let (socket, _host) = start(no_timeouts());
-    assert_closed(connect(&*socket, b"\0\x05hello"));
-    assert_closed(connect(&*socket, &[GREETING, &4_097_u16.to_be_bytes()].concat()));
-    assert!(socket.try_send_to(&[0; 4_097], socket.local_addr().expect("an address")).is_err());
-}
-
-#[test]
-fn stalled_and_idle_connections_are_closed() {
-    let (socket, _host) = start(Limits { stall: SHORT_TIMEOUT, ..no_timeouts() });
-    assert_closed(connect(&*socket, b""));
-    assert_closed(connect(&*socket, &[GREETING, b"\0\x02h"].concat()));
-
-    let (socket, _host) = start(Limits { stall: SHORT_TIMEOUT, idle: SHORT_TIMEOUT, ..no_timeouts() });
-    assert_closed(connect(&*socket, GREETING));
-
-    let (socket, _host) = start(Limits { idle: SHORT_TIMEOUT, ..no_timeouts() });
-    let (peer, addr) = silent_peer();
-    socket.try_send_to(b"x", addr).expect("queued");
-    assert_closed(peer.accept().expect("connected").0);
-}
-
-#[test]
-fn the_transport_reconnects_to_a_stalled_peer() {
-    let (socket, _host) =
-        start(Limits { queue: 4, frame_bytes: 60_000, stall: SHORT_TIMEOUT, ..no_timeouts() });
-    let (peer, addr) = silent_peer();
-    peer.set_nonblocking(true).expect("set");
-
-    let started = Instant::now();
-    let mut connections = Vec::new();
-    let mut dropped = 0;
-    while connections.len() < 2 || dropped == 0 {
-        assert!(started.elapsed() < TIMEOUT, "{} connections, {dropped} dropped", connections.len());
-        if let Err(error) = socket.try_send_to(&vec![0; 60_000], addr) {
-            assert_eq!(error.kind(), ErrorKind::WouldBlock);
-            dropped += 1;
-            std::thread::yield_now();
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let Ok(server) = TcpStream::connect(target) else { return };
+            forward(&client, &server);
+            forward(&server, &client);
         }
-        connections.extend(peer.accept());
+    });
+    addr
+}
+
+#[test]
+fn a_cluster_of_both_drivers_detects_a_crash_and_takes_the_member_back() {
+    let nodes = [(DriverKind::Udp, "a"), (DriverKind::TokioOne, "b"), (DriverKind::TokioMany, "c")]
+        .map(|(kind, name)| kind.start_with(name, with(Transport::tcp())));
+    join_all(&nodes);
+    let [mut a, _b, c] = nodes;
+
+    // The handle stays, so the stop itself must free the port.
+    c.stop();
+    wait_change(&mut a, c.id(), MemberChange::Down);
+    put(&a, "colour", "blue");
+
+    let again = DriverKind::Udp.start_at(&c.local_addr().to_string(), "c", with(Transport::tcp()));
+    let again = again.expect("the port is free");
+    again.join([a.local_addr()]).expect("joins");
+    until("the restarted member catches up", || has(&again, "colour", "blue"));
+}
+
+#[test]
+fn members_of_neighbouring_steps_of_a_migration_form_a_cluster() {
+    let first = Transport::udp().also_accept(Transport::tcp());
+    let second = Transport::tcp().also_accept(Transport::udp());
+
+    for pair in [Transport::udp(), first, second, Transport::tcp()].windows(2) {
+        let nodes = [("a", &pair[0]), ("b", &pair[1])]
+            .map(|(name, transport)| DriverKind::Udp.start_with(name, with(transport.clone())));
+        join_all(&nodes);
+        put(&nodes[1], "step", "done");
+        until("the write replicates", || has(&nodes[0], "step", "done"));
     }
+}
+
+#[test]
+fn a_member_knows_its_own_address_but_not_that_of_a_proxy() {
+    let start = |name| DriverKind::Udp.start_at("0.0.0.0:0", name, with(Transport::tcp())).expect("started");
+    let own = |node: &Node| SocketAddr::from(([127, 0, 0, 1], node.local_addr().port()));
+    let is_ready = |node: &Node| on_either!(node, bruit => bruit.readiness()).is_ready();
+
+    let [direct, proxied] = ["a", "b"].map(start);
+    proxied.join([proxy(own(&proxied))]).expect("joins");
+    direct.join([own(&direct)]).expect("joins");
+
+    until("the member does not wait for itself", || is_ready(&direct));
+    until("the proxy has returned several Joins", || metric(&proxied, "tcp_dials") >= 4);
+    assert!(!is_ready(&proxied));
+}
+
+#[test]
+fn strangers_are_limited_and_disturb_no_member() {
+    let nodes = ["a", "b"].map(|name| DriverKind::Udp.start_with(name, with(Transport::tcp())));
+    join_all(&nodes);
+
+    for bytes in [&b"\0\x05hello"[..], b"\x01\x00", b"GET / HTTP/1.1\r\n"] {
+        assert_closed(connect(&nodes[0], bytes));
+    }
+
+    // At most 128 connections may await their greeting.
+    let mut strangers: Vec<TcpStream> =
+        (0..140).map(|index| connect(&nodes[0], &b"\0\xff"[..index % 3])).collect();
+    strangers[0].set_read_timeout(Some(Duration::from_secs(5))).expect("set");
+    let end = strangers[0].read(&mut [0]).map_err(|error| error.kind());
+    assert!(matches!(end, Ok(0) | Err(ErrorKind::ConnectionReset)), "{end:?}");
+
+    put(&nodes[1], "colour", "red");
+    until("the write replicates", || has(&nodes[0], "colour", "red"));
+    assert_eq!((metric(&nodes[0], "tcp_refusals"), metric(&nodes[1], "tcp_dial_failures")), (3, 0));
+}
+
+#[test]
+fn a_connection_to_a_peer_that_stops_answering_is_reset() {
+    let peer = TcpListener::bind("127.0.0.1:0").expect("bound");
+    let node = DriverKind::Udp.start_with("a", with(Transport::tcp()));
+    node.join([peer.local_addr().expect("an address")]).expect("joins");
+
+    // The peer answers the first poll only.
+    let (mut stream, _) = peer.accept().expect("connected");
+    stream.write_all(&[0]).expect("written");
+    assert_closed(stream);
+    until("the stall is counted", || metric(&node, "tcp_stalls") > 0);
+}
+
+#[test]
+fn multicast_and_a_custom_socket_are_refused() {
+    let multicast = Some((([239, 255, 0, 1], 7_000).into(), None));
+    assert!(start_error(Options { multicast, ..with(Transport::tcp()) }).contains("replace it with seeds"));
+
+    let socket = Some(MemoryNetwork::new().socket());
+    assert!(start_error(Options { socket, ..with(Transport::tcp()) }).contains("custom socket"));
 }

@@ -132,6 +132,7 @@ impl Agent {
         let mut command = network.command(context, id, self.binary.as_os_str());
         command.args(["agent", "--cluster", "chaos", "--name", &id.to_string()]);
         command.args(["--preset", context.preset.name(), "--on-query", "echo=cat"]);
+        super::transport::configure_agent(&mut command, &context.dir);
         command.args(["--bind", &seeds[id.0], "--join", &seeds.join(","), "--voters", &voters.join(",")]);
         command.arg("--state").arg(context.path(id, "state")).arg("--control").arg(context.path(id, "sock"));
         context.settings.configure(context, id, &self.binary, &mut command);

@@ -44,6 +44,7 @@ pub(super) fn run(options: &WorkerOptions) -> Result<(), Box<dyn std::error::Err
 
     let mut builder = Bruit::builder(format!("w{}", agent.0), config)
         .voters((0..VOTERS).map(|voter| AgentId(voter).to_string()))
+        .transport(super::transport::of_worker(dir))
         .state_dir(dir.join(format!("{agent}.{STATE}")));
     if dir.join(KEY_FILE).exists() {
         builder = builder.keyring(dir.join(KEY_FILE));

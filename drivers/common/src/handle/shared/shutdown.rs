@@ -61,6 +61,9 @@ impl<W: WakeUp> Shared<W> {
         self.halt();
         drop(lock(&self.sources).take());
         drop(lock(&self.key_watch).take());
+        if let Some(connections) = self.connections() {
+            connections.close();
+        }
         drop(lock(&self.send_socket).take());
         self.new_port.end();
         self.lock().stop()

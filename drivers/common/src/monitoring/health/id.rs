@@ -106,6 +106,14 @@ pub enum WarningId {
     KvSyncTimedOut,
     /// Sends to the multicast group keep failing.
     MulticastFailed,
+    /// The TLS files have changed, and cannot be used.
+    TlsFilesUnusable,
+    /// This member's certificate is in the last fifth of its life.
+    CertificateExpiring,
+    /// A peer has another transport, CA or server name.
+    HandshakeFailed,
+    /// This member accepts a second transport.
+    TransportMigration,
     /// The warning was decoded from the output of another release.
     // Serde needs this variant last, and its released discriminant must not change.
     #[default]
@@ -153,6 +161,8 @@ impl WarningId {
             Self::Journal => "journal",
             Self::KeyFileUnusable | Self::KeyFileNotUpdated => "key-file",
             Self::OtherFamily | Self::AddressGone | Self::MulticastFailed => "address",
+            Self::TlsFilesUnusable | Self::CertificateExpiring => "certificate",
+            Self::HandshakeFailed | Self::TransportMigration => "transport",
             Self::NameWanted => "name",
             Self::NoRandomness => "randomness",
             Self::Discovery | Self::PeersUnused => "peers",

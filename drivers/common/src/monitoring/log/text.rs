@@ -115,8 +115,8 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
         Notice::StartupWait(wait) => crate::monitoring::health::describe_wait(*wait),
         Notice::SeedSilent { addr, tries } => {
             format!(
-                "no response from seed {addr} ({tries} attempts); check that a member runs there and that \
-                 UDP is not blocked"
+                "no response from seed {addr} ({tries} attempts); check that a member runs there with the \
+                 same transport, and that its port is not blocked"
             )
         }
         Notice::SeedOfOtherCluster { addr } => format!("{addr} belongs to a different cluster"),
@@ -129,7 +129,7 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
             let helper = via.map_or_else(String::new, |via| format!(" (now {})", label(via)));
             format!(
                 "{} does not respond at {addr}, but is reachable through other members{helper}; check \
-                 whether UDP is blocked between the two hosts",
+                 whether the port is blocked between the two hosts",
                 label(*id)
             )
         }
@@ -140,7 +140,7 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
             // acks are lost.
             let peer = label(*id);
             format!(
-                "{peer} gets no response from this member{location}; check that UDP passes in both \
+                "{peer} gets no response from this member{location}; check that the port is open in both \
                  directions: from {peer} to this member, and back"
             )
         }
