@@ -62,6 +62,11 @@ impl Header {
         })
     }
 
+    /// Decodes the header of a datagram, encrypted or not, without authenticating it.
+    pub(crate) fn peek(datagram: &[u8]) -> Option<Self> {
+        Self::read(datagram.first_chunk()?).ok()
+    }
+
     fn bytes(&self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         bytes[0] = VERSION;

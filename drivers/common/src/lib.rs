@@ -108,7 +108,7 @@ pub use subscriptions::view::View;
 pub use subscriptions::follow::Follows;
 #[cfg(feature = "tcp")]
 #[doc(hidden)]
-pub use transport::frames::fuzz as fuzz_frames;
+pub use transport::{check_certificates, frames::fuzz as fuzz_frames};
 
 // The handle macros expand in other crates, and need these items there.
 #[doc(hidden)]

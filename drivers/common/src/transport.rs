@@ -56,8 +56,7 @@ impl StreamSocket {
         transport: &Transport,
         cluster: &str,
     ) -> Result<Self, StartError> {
-        let certificates = load_certificates(transport, cluster);
-        let certificates = certificates.map_err(|source| StartError::system("use TLS", source))?;
+        let certificates = load_certificates(transport, cluster).map_err(unusable_tls)?;
 
         let tries = if addr.port() == 0 { FREE_PORT_TRIES } else { 1 };
         let bind = || bind_ports(addr, transport.accepts(Protocol::Udp));
@@ -119,6 +118,18 @@ fn bind_ports(addr: SocketAddr, has_udp: bool) -> io::Result<(TcpListener, Optio
     let listener = TcpListener::from(socket);
     let local = listener.local_addr()?;
     Ok((listener, has_udp.then(|| NodeSocket::bind(local)).transpose()?))
+}
+
+/// Checks the TLS files of a transport as a start would.
+///
+/// # Errors
+/// A file is missing or wrong.
+pub fn check_certificates(transport: &Transport, cluster: &str) -> Result<(), StartError> {
+    load_certificates(transport, cluster).map(drop).map_err(unusable_tls)
+}
+
+const fn unusable_tls(source: io::Error) -> StartError {
+    StartError::system("use TLS", source)
 }
 
 #[cfg(feature = "tls-no-provider")]

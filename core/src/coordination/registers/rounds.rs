@@ -333,10 +333,10 @@ impl Rounds {
             }
 
             // The majority sets the pace, so a slower replica is skipped while its window is full.
+            // The congestion window does not measure small rounds, whose acks can fill a thin uplink.
             let path = env.path(id);
-            if follower.sent_ticket < ticket
-                && follower.backlog_bytes() < path.window.max(INITIAL_WINDOW_BYTES)
-            {
+            let backlog_max = INITIAL_WINDOW_BYTES.max(if is_large { path.window } else { 0 });
+            if follower.sent_ticket < ticket && follower.backlog_bytes() < backlog_max {
                 follower.sent_ticket = ticket;
                 follower.in_flight.push_back((ticket, bytes));
                 follower.retry.on_sent(env);

@@ -6,6 +6,7 @@
 //!   Unused
 //! ```
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -44,7 +45,7 @@ pub(super) enum Stage {
     /// No table exists, and no request waits.
     Unused,
     /// The leader downloads the latest table from another member.
-    Downloading(Takeover, Download),
+    Downloading(Takeover, Box<Download>),
     Committing,
     Idle,
 }

@@ -3,10 +3,13 @@
 
 use std::ffi::OsStr;
 use std::io::{Read, Write, stdin, stdout};
+use std::os::fd::AsFd as _;
 use std::time::Duration;
 use std::{io, process, thread};
 
 use bruit_udp::core::limits::{FRAGMENT_BYTES, FRAGMENTS_MAX};
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
@@ -54,6 +57,7 @@ pub(crate) fn report(agent: &mut Agent<'_>, within: Duration, json: bool) -> Res
 /// Prints replies until Ctrl-C, or until standard output is closed.
 pub(crate) fn listen(agent: &mut Agent<'_>, json: bool) -> Result<(), Failure> {
     exit_on_signals()?;
+    exit_on_closed_output()?;
     loop {
         let reply = agent.reply(None)?;
         if show(&reply, json)?.is_err() {
@@ -63,6 +67,28 @@ pub(crate) fn listen(agent: &mut Agent<'_>, json: bool) -> Result<(), Failure> {
             return Err(Failure::NoAgent("the agent has exited".to_owned()));
         }
     }
+}
+
+/// Exits the process once its pipe or its terminal is closed. A quiet cluster causes no write that would show that.
+fn exit_on_closed_output() -> Result<(), Failure> {
+    let exit_when_closed = || {
+        // Without requested events, only a hang-up or an error ends the wait.
+        let out = stdout();
+        let mut outputs = [PollFd::new(out.as_fd(), PollFlags::empty())];
+        while poll(&mut outputs, PollTimeout::NONE) == Err(Errno::EINTR) {}
+
+        if outputs[0]
+            .revents()
+            .is_some_and(|events| events.intersects(PollFlags::POLLERR | PollFlags::POLLHUP))
+        {
+            process::exit(0);
+        }
+    };
+    thread::Builder::new()
+        .name("bruit-output".to_owned())
+        .spawn(exit_when_closed)
+        .map(drop)
+        .map_err(Failure::refused)
 }
 
 /// Exits the process gracefully on Ctrl-C.

@@ -108,6 +108,21 @@ fn listener_exits_on_ctrl_c_or_when_the_agent_leaves() {
     assert_eq!(listener.child.wait().expect("the process exits").code(), Some(2));
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn listener_exits_when_its_pipe_closes_on_a_quiet_cluster() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let a = Agent::start(dir.path(), "a", &[]);
+    let mut command = bruit();
+    command.args(["listen", "--json", "--control"]).arg(&a.control).stdout(Stdio::piped());
+
+    let mut child = command.spawn().expect("the process starts");
+    BufReader::new(child.stdout.take().expect("a pipe")).read_line(&mut String::new()).expect("a line");
+
+    let child = std::cell::RefCell::new(child);
+    assert!(wait_until("the exit", || child.borrow_mut().try_wait().expect("a status")).success());
+}
+
 #[test]
 #[ignore = "long"]
 fn paused_listener_does_not_block_senders() {

@@ -150,8 +150,16 @@ impl<W: WakeUp> Turn<W> {
         for bytes in datagrams() {
             self.shared.trace(Direction::In, from, bytes);
         }
+
+        // A load balancer that keeps the source port would look like an address of this member (rule D12).
+        let driver = self.shared.lock();
+        let is_own = from != driver.node().addr() && driver.node().has_sent(&self.buffer[..len]);
+        if is_own && self.shared.open_socket().is_some_and(|socket| socket.is_imitated_by(from)) {
+            return;
+        }
+
         let events = datagrams().map(|bytes| Event::Datagram { from, bytes });
-        self.shared.step(self.shared.lock(), events, &mut self.out);
+        self.shared.step(driver, events, &mut self.out);
     }
 
     /// Runs the node's tick if it is due.

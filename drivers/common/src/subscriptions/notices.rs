@@ -56,6 +56,7 @@ impl QueueLimits {
     /// Returns the bytes that a notice takes. Only broadcasts, queries and responses take any, because other members
     /// control their size.
     #[must_use]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other notices are short")]
     pub fn bytes_of(self, notice: &Notice<'_>) -> usize {
         let overhead = if self.is_custom { 0 } else { BROADCAST_OVERHEAD_BYTES };
         match notice {

@@ -41,8 +41,9 @@ impl Status {
             } else {
                 ""
             };
-            let text =
-                format!("the transport is {transport}{risk}; remove `--also-accept` after the migration");
+            let text = format!(
+                "the transport is {transport}{risk}; complete each step of the migration on all members"
+            );
             warnings.push(HealthWarning::new(WarningId::TransportMigration, text));
         }
 

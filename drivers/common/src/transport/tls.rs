@@ -13,6 +13,7 @@ use std::time::Duration;
 use mio::net::TcpStream;
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
+use rustls::{AlertDescription, CertificateError};
 
 use super::connection::MISMATCH;
 use super::hub::lock;
@@ -137,6 +138,20 @@ impl TlsSession {
     }
 }
 
+/// A CA with the same subject and another key shows as a wrong signature, so that gets an explanation.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other errors describe themselves")]
+fn refuse(error: rustls::Error) -> io::Error {
+    match error {
+        rustls::Error::InvalidCertificate(
+            CertificateError::UnknownIssuer | CertificateError::BadSignature,
+        ) => io::Error::new(MISMATCH, "its certificate is from another CA"),
+        rustls::Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::DecryptError) => {
+            io::Error::new(MISMATCH, "it does not trust the CA of this member's certificate")
+        }
+        error => io::Error::new(MISMATCH, error),
+    }
+}
+
 impl Session for TlsSession {
     fn is_ready(&self) -> bool {
         !self.connection.is_handshaking() && !self.connection.wants_write()
@@ -152,7 +167,6 @@ impl Session for TlsSession {
     }
 
     fn decrypt(&mut self, mut records: &[u8]) -> io::Result<Vec<u8>> {
-        let refuse = |error| io::Error::new(MISMATCH, error);
         let mut plaintext = Vec::new();
 
         while !records.is_empty() && self.connection.read_tls(&mut records)? > 0 {

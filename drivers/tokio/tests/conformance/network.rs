@@ -221,3 +221,20 @@ pub(crate) fn reply_to_temporary_port_reaches_the_node(kinds: [DriverKind; 3]) {
     // `b` does not know its own address yet, so `a` replies to the port that the join request came from.
     until("b learns its address from the reply", || b.status().addr == b_addr);
 }
+
+// Rule D12.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_load_balancer_that_keeps_the_source_port_is_not_the_members_own_address() {
+    let node = DriverKind::Udp.start("a");
+    let balancer = UdpSocket::bind(("127.0.0.9", node.local_addr().port())).expect("bound");
+    balancer.set_read_timeout(Some(TIMEOUT)).expect("set");
+    node.join([balancer.local_addr().expect("an address")]).expect("joins");
+
+    let mut buffer = [0; 2_048];
+    for _ in 0..8 {
+        let (len, _) = balancer.recv_from(&mut buffer).expect("the member keeps trying its seed");
+        balancer.send_to(&buffer[..len], node.local_addr()).expect("sent");
+    }
+    assert!(!node.is_ready());
+}

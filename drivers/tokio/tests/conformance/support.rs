@@ -172,6 +172,10 @@ impl Node {
         on_either!(self, bruit => bruit.local_addr())
     }
 
+    pub(crate) fn is_ready(&self) -> bool {
+        on_either!(self, bruit => bruit.readiness()).is_ready()
+    }
+
     pub(crate) fn id(&self) -> NodeId {
         on_either!(self, bruit => bruit.id())
     }

@@ -105,15 +105,14 @@ fn members_of_neighbouring_steps_of_a_migration_form_a_cluster() {
 fn a_member_knows_its_own_address_but_not_that_of_a_proxy() {
     let start = |name| DriverKind::Udp.start_at("0.0.0.0:0", name, with(Transport::tcp())).expect("started");
     let own = |node: &Node| SocketAddr::from(([127, 0, 0, 1], node.local_addr().port()));
-    let is_ready = |node: &Node| on_either!(node, bruit => bruit.readiness()).is_ready();
 
     let [direct, proxied] = ["a", "b"].map(start);
     proxied.join([proxy(own(&proxied))]).expect("joins");
     direct.join([own(&direct)]).expect("joins");
 
-    until("the member does not wait for itself", || is_ready(&direct));
+    until("the member does not wait for itself", || direct.is_ready());
     until("the proxy has returned several Joins", || metric(&proxied, "tcp_dials") >= 4);
-    assert!(!is_ready(&proxied));
+    assert!(!proxied.is_ready());
 }
 
 #[test]

@@ -108,7 +108,7 @@ fn both_ends_report_another_transport_authority_or_name() {
     let pairs = [
         (valid.transport(), Transport::tcp(), "does not accept tcp"),
         (Transport::tcp(), valid.transport(), "does not accept tls"),
-        (valid.transport(), foreign.transport(), "invalid peer certificate"),
+        (valid.transport(), foreign.transport(), "from another CA"),
         (valid.transport(), renamed.transport().server_name("other"), "not valid for name"),
     ];
     let pairs = pairs.map(|(seed, joiner, reason)| {

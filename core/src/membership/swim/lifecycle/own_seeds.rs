@@ -1,6 +1,7 @@
 //! The seeds that are addresses of this process, and for which it therefore does not wait (rule D12).
 //!
-//! A datagram to a local address has that address as its source, unlike one that a load balancer sends back.
+//! A datagram to a local address has that address and the listening port as its source. So can one that a load balancer
+//! sends back, but only the driver knows the host's addresses, and it drops such a datagram.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;

@@ -153,10 +153,19 @@ impl Files {
             ) => {
                 format!("no CA in {ca} has signed this certificate")
             }
-            rustls::Error::InvalidCertificate(reason) => format!(
-                "{reason}; a member's certificate needs the DNS name {}, and the usages serverAuth and clientAuth",
-                self.name.to_str()
-            ),
+            rustls::Error::InvalidCertificate(
+                CertificateError::Expired | CertificateError::ExpiredContext { .. },
+            ) => "the certificate has expired; renew it".to_owned(),
+            rustls::Error::InvalidCertificate(reason @ CertificateError::NotValidForNameContext { .. }) => {
+                format!(
+                    "{reason}; the TLS server name selects that name, and its default is the cluster's name"
+                )
+            }
+            // This error has no public variant.
+            rustls::Error::InvalidCertificate(reason) if reason.to_string().contains("CaUsedAsEndEntity") => {
+                "this is a CA's certificate; swap the files, or issue one with CA:FALSE".to_owned()
+            }
+            rustls::Error::InvalidCertificate(reason) => reason.to_string(),
             rustls::Error::InconsistentKeys(_) => {
                 format!("this is not the key of the certificate in {certificate}")
             }
