@@ -39,7 +39,8 @@ const BUGS: [(&str, Search); 10] = searches![
     services::merged_snapshot
 ];
 
-/// Returns whether a seed of a range finds a bug, and passes its correction. Single seeds stop at the first failure.
+/// Returns whether a seed of a range finds a bug, and passes its correction. Single seeds stop at the first
+/// failure.
 fn is_found(search: Search, range: u64) -> bool {
     let seeds = range * 100..range * 100 + 100;
     let failing = seeds.map(|seed| seed..seed + 1).find(|seed| search(Version::Buggy, seed.clone()).is_err());

@@ -1,4 +1,5 @@
-//! A fixed sample of the situations, in which the service must return after an ordinary event (`tests/networks`).
+//! A fixed sample of the situations, in which the service must return after an ordinary event
+//! (`tests/networks`).
 
 use std::process::Command;
 

@@ -164,7 +164,8 @@ fn replicate(
     STORE_KEYS as f64 / (cluster.now() - start)
 }
 
-/// Tasks that each write their own register without a pause. A task waits while its member has too many requests.
+/// Tasks that each write their own register without a pause. A task waits while its member has too many
+/// requests.
 struct RegisterTasks {
     bytes: usize,
     /// The waiting tasks of each member.

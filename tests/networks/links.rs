@@ -16,8 +16,8 @@ pub(crate) struct Limit {
 pub(crate) trait Layout {
     fn members(&self) -> usize;
 
-    /// Returns the limited link on which a datagram leaves its sender, with the index of that link. A member's own
-    /// uplink has the member's index. Shared uplinks follow those, and are at most as many.
+    /// Returns the limited link on which a datagram leaves its sender, with the index of that link. A
+    /// member's own uplink has the member's index. Shared uplinks follow those, and are at most as many.
     fn uplink(&self, from: usize, to: usize) -> Option<(usize, Limit)>;
 
     fn downlink(&self, member: usize) -> Option<Limit>;

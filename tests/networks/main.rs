@@ -4,8 +4,8 @@
 //! prints the goodput, the delay and the wasted bytes, relative to what the links allow. It needs only the
 //! public API of `bruit-core`, so it also builds against earlier releases.
 //!
-//! The loads in [`catch_up`] test instead that members catch up at real sizes, and [`situations`] that the service
-//! returns after an event. [`ceilings`] measures the highest rates on fast links.
+//! The loads in [`catch_up`] test instead that members catch up at real sizes, and [`situations`] that the
+//! service returns after an event. [`ceilings`] measures the highest rates on fast links.
 
 mod catch_up;
 mod ceilings;

@@ -1,7 +1,7 @@
 //! Tests whether the service returns after an ordinary event.
 //!
-//! A seed selects a [deployment], some [loads](load) and one or two [events](event). The [oracle] runs them as a
-//! [service], and the result may be [compared](compare) with that of an earlier release.
+//! A seed selects a [deployment], some [loads](load) and one or two [events](event). The [oracle] runs them
+//! as a [service], and the result may be [compared](compare) with that of an earlier release.
 
 mod apps;
 mod compare;
@@ -77,7 +77,8 @@ impl Report {
         known::cause_of(self.situation.seed).filter(|_| self.outcome.verdict == Verdict::Stuck)
     }
 
-    /// Beside a baseline, only a regression or a panic fails. An older fault is listed, but is not this change's.
+    /// Beside a baseline, only a regression or a panic fails. An older fault is listed, but is not this
+    /// change's.
     fn has_failed(&self) -> bool {
         match self.baseline {
             Some(_) => self.finding.is_some() || self.outcome.verdict == Verdict::Panicked,

@@ -38,8 +38,8 @@ impl Node {
         blocked.filter(|(_, duration)| *duration >= CONGESTED_AFTER)
     }
 
-    /// Returns whether this member has broadcasts or writes of other members that it has yet to forward. If its paths are
-    /// [congested](Self::congested_peers), its uplink may be too thin for that.
+    /// Returns whether this member has broadcasts or writes of other members that it has yet to forward. If
+    /// its paths are [congested](Self::congested_peers), its uplink may be too thin for that.
     #[must_use]
     pub fn is_forwarding(&self) -> bool {
         self.subsystems.upper.get().broadcast.is_forwarding()

@@ -80,7 +80,8 @@ impl Node {
         self.subsystems.upper.get_mut().store.changes.evict_all();
     }
 
-    /// Returns ids for a simulator's own results. The node counts its requests from 1, and never gets this far.
+    /// Returns ids for a simulator's own results. The node counts its requests from 1, and never gets this
+    /// far.
     #[doc(hidden)]
     #[must_use]
     pub fn unused_request_ids(&self, number: u64) -> (register::RequestId, request::RequestId) {

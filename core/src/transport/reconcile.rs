@@ -55,7 +55,8 @@ pub(crate) const KV: u8 = 3;
 /// The table id of the KV store including recently changed keys, for the initial sync. Its root is never sent
 /// (rule D12).
 pub(crate) const KV_RECENT: u8 = 4;
-/// The table ids of lists that have the timestamps of the KV store's differing items, instead of their fingerprints.
+/// The table ids of lists that have the timestamps of the KV store's differing items, instead of their
+/// fingerprints.
 pub(crate) const KV_TIMESTAMPS: u8 = timestamps_of(KV);
 pub(crate) const KV_RECENT_TIMESTAMPS: u8 = timestamps_of(KV_RECENT);
 
@@ -68,8 +69,8 @@ pub(crate) trait Table {
     /// Appends the messages that carry one item.
     fn push_item(&self, id: NodeId, now: Time, datagram: &mut DatagramWriter<'_>) -> PushResult;
 
-    /// Returns the timestamp of an item's version, if the peer compares timestamps. Only the later of two versions
-    /// is then sent. Otherwise both are.
+    /// Returns the timestamp of an item's version, if the peer compares timestamps. Only the later of two
+    /// versions is then sent. Otherwise both are.
     fn timestamp(&self, _: NodeId) -> Option<u64> {
         None
     }

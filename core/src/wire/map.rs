@@ -66,8 +66,8 @@ impl<'a> Frontiers<'a> {
 }
 
 impl MapVersion {
-    /// Returns the response with which a member declines the handover of a map (rule D15). No replica has this
-    /// value, because an empty map has the fingerprint 0.
+    /// Returns the response with which a member declines the handover of a map (rule D15). No replica has
+    /// this value, because an empty map has the fingerprint 0.
     pub(crate) const fn declined(owner: NodeId) -> Self {
         Self { owner, epoch: 0, version: 0, sum: 1 }
     }

@@ -130,8 +130,8 @@ pub struct Compare<'a> {
 /// or differ. The receiver requests its own missing items with a [`Want`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Items<'a> {
-    /// The table, numbered as in [`Compare::table`]. With 5 and 6, the message has the timestamps of differing items
-    /// of the tables 3 and 4.
+    /// The table, numbered as in [`Compare::table`]. With 5 and 6, the message has the timestamps of
+    /// differing items of the tables 3 and 4.
     pub table: u8,
     /// The maximum bytes of items that the sender accepts in response.
     pub credit: u32,

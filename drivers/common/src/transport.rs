@@ -1,11 +1,12 @@
 //! Datagrams over TCP or mutual TLS. One thread serves all connections, so both drivers can use them.
 //!
-//! A connection carries datagrams in one direction, from the member that has opened it. Replies go to that member's
-//! listening address, so the core validates addresses as over UDP. Nothing is retried: a failed connection loses its
-//! queue, and a later datagram opens a new one.
+//! A connection carries datagrams in one direction, from the member that has opened it. Replies go to that
+//! member's listening address, so the core validates addresses as over UDP. Nothing is retried: a failed
+//! connection loses its queue, and a later datagram opens a new one.
 //!
-//! Files: [`frames`] (the format), [`stream`] (a socket with or without TLS), [`connection`], [`worker`] (the thread),
-//! [`hub`] (what it shares with the node), [`status`] (warnings and metrics) and `tls` (the certificates).
+//! Files: [`frames`] (the format), [`stream`] (a socket with or without TLS), [`connection`], [`worker`] (the
+//! thread), [`hub`] (what it shares with the node), [`status`] (warnings and metrics) and `tls` (the
+//! certificates).
 
 mod connection;
 pub(crate) mod frames;
@@ -108,8 +109,8 @@ fn bind_ports(addr: SocketAddr, has_udp: bool) -> io::Result<(TcpListener, Optio
         socket.set_only_v6(false)?;
     }
 
-    // The closed connections of an earlier process would block the port. On Windows they do not, and the option
-    // would permit a second listener.
+    // The closed connections of an earlier process would block the port. On Windows they do not, and the
+    // option would permit a second listener.
     socket.set_reuse_address(cfg!(unix))?;
     socket.set_nonblocking(true)?;
     socket.bind(&addr.into())?;

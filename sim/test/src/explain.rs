@@ -321,7 +321,8 @@ fn relevance(event: &Happening<'_>) -> Relevance {
 }
 
 impl Story {
-    /// Creates a story that also shows each delivery of a broadcast, because an application's bug can depend on its time.
+    /// Creates a story that also shows each delivery of a broadcast, because an application's bug can depend
+    /// on its time.
     pub(crate) fn with_deliveries() -> Self {
         Self(Rc::new(RefCell::new(Record { shows_deliveries: true, ..Record::default() })))
     }

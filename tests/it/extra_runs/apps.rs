@@ -18,8 +18,8 @@ struct Deliveries {
     shipped: BTreeSet<u8>,
 }
 
-/// Journals each parcel before it acknowledges it, and ships it afterwards. After a restart, the buggy version empties
-/// the journal before it has shipped the parcels in there.
+/// Journals each parcel before it acknowledges it, and ships it afterwards. After a restart, the buggy
+/// version empties the journal before it has shipped the parcels in there.
 #[derive(Debug)]
 pub(super) struct Depot {
     version: Version,
@@ -59,7 +59,8 @@ pub(super) fn journal_emptied_early(version: Version) -> Test<Depot> {
         })
 }
 
-/// Mirrors the load that each member publishes in its map. The buggy version skips the changes that it cannot get.
+/// Mirrors the load that each member publishes in its map. The buggy version skips the changes that it cannot
+/// get.
 #[derive(Debug)]
 pub(super) struct Balancer {
     version: Version,
@@ -138,8 +139,8 @@ pub(super) fn skipped_kv_changes(version: Version) -> Test<Throttle> {
         .finally("all have one limit", |run| run.apps().all(|a| run.apps().all(|b| a.limit == b.limit)))
 }
 
-/// Books seats in the registers, and refunds a booking that has failed. It then reads the seat, like an auditor. The
-/// buggy version does not wait for that read after an unknown outcome.
+/// Books seats in the registers, and refunds a booking that has failed. It then reads the seat, like an
+/// auditor. The buggy version does not wait for that read after an unknown outcome.
 #[derive(Debug)]
 pub(super) struct BoxOffice {
     version: Version,
@@ -211,8 +212,8 @@ pub(super) fn ignored_back_pressure(version: Version) -> Test<Gateway> {
         })
 }
 
-/// Keeps a price in the KV store, and stores a default if there is none. The buggy version decides that as soon as it has
-/// joined, when its replica can still be empty.
+/// Keeps a price in the KV store, and stores a default if there is none. The buggy version decides that as
+/// soon as it has joined, when its replica can still be empty.
 #[derive(Debug)]
 pub(super) struct Shop {
     version: Version,
@@ -242,8 +243,8 @@ pub(super) fn default_on_empty_replica(version: Version) -> Test<Shop> {
 /// The number of entries after which a meter compacts its log.
 const LOG_ENTRIES_MAX: usize = 32;
 
-/// Counts requests in a file with a total and a log. The buggy version omits the entry that triggers a compaction,
-/// which shows only after a restart.
+/// Counts requests in a file with a total and a log. The buggy version omits the entry that triggers a
+/// compaction, which shows only after a restart.
 #[derive(Debug)]
 pub(super) struct Meter {
     version: Version,

@@ -31,7 +31,8 @@ async fn send(jobs: &Fake<Jobs>, job: u64) {
     jobs.done.insert(job);
 }
 
-/// Sends a job every second. The buggy version takes the jobs that it inherits out of the outbox before it sends them.
+/// Sends a job every second. The buggy version takes the jobs that it inherits out of the outbox before it
+/// sends them.
 async fn relay(version: Version, lock: Singleton, jobs: Fake<Jobs>) -> TaskResult {
     let inherited = jobs.get().outbox.clone();
     if version == Version::Buggy {
@@ -70,7 +71,8 @@ async fn work(shard: Shard, jobs: Fake<Jobs>) -> TaskResult {
     Ok(())
 }
 
-/// Forwards each job to its shard. The buggy version takes `Overloaded` to mean that the job waits in a queue.
+/// Forwards each job to its shard. The buggy version takes `Overloaded` to mean that the job waits in a
+/// queue.
 pub(super) fn overload_taken_for_queueing(version: Version) -> Test<Fake<Jobs>> {
     let member = |host: Host, jobs: Fake<Jobs>| async move {
         let bruit = Builder::from_env()?.connect().await?;
@@ -97,7 +99,8 @@ pub(super) fn overload_taken_for_queueing(version: Version) -> Test<Fake<Jobs>> 
 /// The routes that each member uses, by its index.
 type Routes = Fake<BTreeMap<usize, BTreeSet<String>>>;
 
-/// Mirrors the keys of the KV store. The buggy version merges a snapshot into its mirror, and so keeps deleted keys.
+/// Mirrors the keys of the KV store. The buggy version merges a snapshot into its mirror, and so keeps
+/// deleted keys.
 async fn mirror(version: Version, host: Host, routes: Routes) -> Outcome {
     let member = host.index().get();
     routes.get().insert(member, BTreeSet::new());

@@ -13,11 +13,12 @@ const TRAFFIC_LIMIT: (f64, f64) = (1.3, 1_000.0);
 /// A recovery has regressed beyond this factor, and this many seconds.
 const TIME_LIMIT: (f64, f64) = (1.5, 5.0);
 
-/// The runs of an outlier on each build, in stages. One run proves nothing, because two runs of the same build often
-/// differ twofold. Five clear most outliers, and the remaining ones must also show in twenty.
+/// The runs of an outlier on each build, in stages. One run proves nothing, because two runs of the same
+/// build often differ twofold. Five clear most outliers, and the remaining ones must also show in twenty.
 const REPETITIONS: [u64; 2] = [5, 20];
-/// A cluster near its capacity recovers either soon or very late, so its median can jump by chance. A slower recovery
-/// must therefore also show in this share of all pairs of runs. Equal builds reach it in 3 of 1,000 comparisons.
+/// A cluster near its capacity recovers either soon or very late, so its median can jump by chance. A slower
+/// recovery must therefore also show in this share of all pairs of runs. Equal builds reach it in 3 of 1,000
+/// comparisons.
 const SLOWER_PAIRS_MIN: f64 = 0.75;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

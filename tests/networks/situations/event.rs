@@ -75,7 +75,8 @@ impl Event {
         }
     }
 
-    /// Generates something that an operator does. Most faults follow a start of all members, so those are frequent.
+    /// Generates something that an operator does. Most faults follow a start of all members, so those are
+    /// frequent.
     fn generate_procedure(random: &mut Random, members: usize) -> Self {
         let count = whole(random.log_uniform(1.0, members as f64 / 2.0 + 1.0));
         let others = random.sample(SEEDS..members, count);

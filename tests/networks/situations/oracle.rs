@@ -1,7 +1,7 @@
 //! Decides whether a cluster returns to its calm service. Times are in seconds.
 //!
-//! The oracle has no model of capacity. It compares the cluster with its *calm twin*: the same members under the
-//! same loads, without the events.
+//! The oracle has no model of capacity. It compares the cluster with its *calm twin*: the same members under
+//! the same loads, without the events.
 
 use super::event::Event;
 use super::load::LoadKind;
@@ -21,7 +21,8 @@ const HALVINGS_MAX: usize = 6;
 const RAMP_UP: f64 = 6.0;
 /// A cluster has recovered once this many measurements in a row, one second apart, show no symptom.
 const HEALTHY_WINDOWS: usize = 6;
-/// A cluster must recover within this time plus that many probe intervals: five minutes with the preset `lan`.
+/// A cluster must recover within this time plus that many probe intervals: five minutes with the preset
+/// `lan`.
 const RECOVERY_TIME_MAX: (f64, f64) = (249.0, 60.0);
 /// A twin must show no symptom in this many windows, or the symptom does not count.
 const STEADY_WINDOWS: usize = 6;

@@ -14,7 +14,8 @@ pub(super) const STOCK_VALUE_BYTES: usize = 1_000;
 /// No link needs longer than this to transfer the data at rest of one store.
 const STOCK_TRANSFER_TIME_MAX: f64 = 10.0;
 
-/// Each part of a situation has its own random numbers, so that a change of one generator leaves the others alone.
+/// Each part of a situation has its own random numbers, so that a change of one generator leaves the others
+/// alone.
 #[derive(Clone, Copy)]
 pub(super) enum Stream {
     Deployment = 1,

@@ -1,6 +1,7 @@
 //! Converts requests and votes to and from their messages.
 //!
-//! Two values travel in the field of another one, where earlier releases ignore them. Only this file knows that.
+//! Two values travel in the field of another one, where earlier releases ignore them. Only this file knows
+//! that.
 
 use core::time::Duration;
 

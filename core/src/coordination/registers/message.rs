@@ -197,8 +197,8 @@ pub(super) enum Transfer {
     Open {
         id: u64,
         after: Option<Stamp>,
-        /// The only entries that are needed, because the others have arrived early. A member of 0.1.9 omits and
-        /// ignores them.
+        /// The only entries that are needed, because the others have arrived early. A member of 0.1.9 omits
+        /// and ignores them.
         gaps: Option<Vec<Gap>>,
     },
     Opened {
@@ -235,7 +235,8 @@ pub(super) enum Message {
         floor: u64,
         term: Ballot,
         request: RegisterRequest,
-        /// The milliseconds within which the result must leave to reach its caller. A member of 0.1.9 omits them.
+        /// The milliseconds within which the result must leave to reach its caller. A member of 0.1.9 omits
+        /// them.
         time_left: Option<u32>,
     },
     /// Asks for the leader's state, and for the results of overdue requests.

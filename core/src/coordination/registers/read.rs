@@ -146,8 +146,9 @@ impl View<'_> {
         self.registers.active.as_ref().map_or(0, |active| active.protocol.client.len())
     }
 
-    /// Returns how many requests may be [pending](Self::pending). That is at least `limits::REGISTER_REQUESTS_MAX` (64),
-    /// and up to `limits::REGISTER_CAPACITY_MAX` (1,024) while the leader has room for them.
+    /// Returns how many requests may be [pending](Self::pending). That is at least
+    /// `limits::REGISTER_REQUESTS_MAX` (64), and up to `limits::REGISTER_CAPACITY_MAX` (1,024) while the
+    /// leader has room for them.
     #[must_use]
     pub fn capacity(self) -> usize {
         let active = self.registers.active.as_ref();

@@ -347,8 +347,8 @@ impl Replica {
         Download::of_table(source, after, None, env)
     }
 
-    /// Like [`start_download`](Self::start_download), but omits the entries that have arrived early, and those that
-    /// follow them. A lost datagram then delays a large round by only a round trip.
+    /// Like [`start_download`](Self::start_download), but omits the entries that have arrived early, and
+    /// those that follow them. A lost datagram then delays a large round by only a round trip.
     fn download_gaps(&self, leader: NodeId, env: &mut Env<'_>) -> Download {
         // Indexes identify entries only within one term.
         if self.status().current_stamp().ballot != self.promised {
@@ -366,8 +366,8 @@ impl Replica {
         Download::of_table(leader, Some(self.table.stamp), (!gaps.is_empty()).then_some(gaps), env)
     }
 
-    /// Encodes the entries after a stamp, or these `gaps` among them, if they are still in memory. Otherwise encodes
-    /// the whole table.
+    /// Encodes the entries after a stamp, or these `gaps` among them, if they are still in memory. Otherwise
+    /// encodes the whole table.
     pub(super) fn encode_update(&self, after: Option<Stamp>, gaps: Option<&[Gap]>) -> Vec<u8> {
         let first = self.tail.iter().rposition(|(previous, _)| Some(*previous) == after);
         let Some(first) = first.or_else(|| (after == Some(self.table.stamp)).then_some(self.tail.len()))

@@ -18,7 +18,8 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::transport::congestion::INITIAL_WINDOW_BYTES;
 
-/// A path is idle for a round trip after each round. With only one window, it would be idle for half of the time.
+/// A path is idle for a round trip after each round. With only one window, it would be idle for half of the
+/// time.
 const WINDOWS_PER_ROUND: usize = 2;
 /// The space for entries in one `Accept`. The largest write with its fence changes just fits.
 const ACCEPT_ENTRY_BYTES: usize = 1_000;
@@ -50,8 +51,8 @@ struct Follower {
 }
 
 impl Follower {
-    /// Returns the unacknowledged bytes, except for those of the latest round. All replicas but the fastest still have
-    /// that round in flight when the next one starts.
+    /// Returns the unacknowledged bytes, except for those of the latest round. All replicas but the fastest
+    /// still have that round in flight when the next one starts.
     fn backlog_bytes(&self) -> usize {
         self.in_flight.iter().rev().skip(1).map(|(_, bytes)| bytes).sum()
     }
@@ -278,8 +279,9 @@ impl Rounds {
 
     /// Returns the bytes of entries that the next round may have.
     ///
-    /// A round that fits the congestion windows of a majority takes about one round trip, even on a thin link. It exceeds
-    /// the initial window only as far as every live replica has room, because one that falls behind would stay behind.
+    /// A round that fits the congestion windows of a majority takes about one round trip, even on a thin
+    /// link. It exceeds the initial window only as far as every live replica has room, because one that falls
+    /// behind would stay behind.
     pub(super) fn next_round_bytes(&self, env: &Env<'_>) -> usize {
         let mut windows = Vec::new();
         let mut room_of_all = env.limits.round_bytes_max;

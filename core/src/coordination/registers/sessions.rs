@@ -149,8 +149,8 @@ impl Sessions {
         self.queue.pop_front()
     }
 
-    /// Refuses the requests that have waited for half of the default timeout. That also ends those of a stalled term,
-    /// and those of members that do not state their remaining time.
+    /// Refuses the requests that have waited for half of the default timeout. That also ends those of a
+    /// stalled term, and those of members that do not state their remaining time.
     pub(super) fn expire_queued(&mut self, env: &mut Env<'_>) {
         let wait_max = env.request_timeout / QUEUE_TIME_DIVISOR;
         while self.queue.front().is_some_and(|queued| env.poll_deadline(queued.arrived_at + wait_max))
@@ -160,8 +160,9 @@ impl Sessions {
         }
     }
 
-    /// Handles the requests that a full round has left behind. Refuses those whose callers give up before `ends_at`.
-    /// An overloaded leader would otherwise execute only such requests, while their retries wait behind them.
+    /// Handles the requests that a full round has left behind. Refuses those whose callers give up before
+    /// `ends_at`. An overloaded leader would otherwise execute only such requests, while their retries wait
+    /// behind them.
     pub(super) fn leave_behind(&mut self, ends_at: Time, env: &mut Env<'_>) {
         let mut refused = Vec::new();
         self.queue.retain_mut(|queued| {

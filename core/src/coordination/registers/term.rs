@@ -33,8 +33,8 @@ use crate::base::time::Time;
 const ROUND_REQUESTS_MAX: usize = 1_024;
 /// The results of a round leave in one burst, and that of a read can fill a datagram.
 const ROUND_READS_MAX: usize = 128;
-/// A request that a full round leaves behind needs the time of this many rounds: that one, the next, and a reserve for
-/// a retransmission.
+/// A request that a full round leaves behind needs the time of this many rounds: that one, the next, and a
+/// reserve for a retransmission.
 const ROUNDS_TO_FINISH: u32 = 3;
 /// A wait for replicas is reported after the request timeout divided by this, before requests time out.
 const STALL_REPORT_DIVISOR: u32 = 4;
@@ -256,7 +256,8 @@ impl Term {
         }
     }
 
-    /// Executes the oldest requests until the round is full. Refuses those of the others that cannot finish in time.
+    /// Executes the oldest requests until the round is full. Refuses those of the others that cannot finish
+    /// in time.
     fn fill_round(
         &mut self,
         sessions: &mut Sessions,

@@ -1,6 +1,7 @@
 //! The bytes of requests that a member may have at the leader (rule I14).
 //!
-//! The congestion window protects the path. This window protects the leader's queue, which the path does not show.
+//! The congestion window protects the path. This window protects the leader's queue, which the path does not
+//! show.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,8 @@ use crate::transport::congestion::INITIAL_WINDOW_BYTES;
 
 /// The approximate size of a request without its key and value.
 const REQUEST_OVERHEAD_BYTES: usize = 96;
-/// Short requests count as this long, so that the initial window has room for `REGISTER_REQUESTS_MAX` of them.
+/// Short requests count as this long, so that the initial window has room for `REGISTER_REQUESTS_MAX` of
+/// them.
 const COST_MIN: usize = INITIAL_WINDOW_BYTES / REGISTER_REQUESTS_MAX;
 /// One member can fill the largest round, and the next one.
 const BYTES_MAX: usize = 512 << 10;
@@ -65,19 +67,21 @@ impl Window {
         }
     }
 
-    /// Undoes the growth after a sent request has got no result. The window does not count the size of results, which
-    /// may be too much for the return path.
+    /// Undoes the growth after a sent request has got no result. The window does not count the size of
+    /// results, which may be too much for the return path.
     pub(super) fn on_timeout(&mut self) {
         self.bytes = self.bytes.min(INITIAL_WINDOW_BYTES);
     }
 
-    /// Adapts the window to the result of a request that costs `cost`. `in_flight` is the cost of the other ones.
+    /// Adapts the window to the result of a request that costs `cost`. `in_flight` is the cost of the other
+    /// ones.
     pub(super) fn on_result(&mut self, seq: u64, cost: usize, load: Load, in_flight: impl FnOnce() -> usize) {
         let is_reduced = self.is_reduced();
         let bytes = match load {
             Load::Light if is_reduced || seq <= self.used_until_seq => self.bytes + cost,
             Load::Light => self.bytes,
-            // A queue at the leader leads back to the initial window, which members of earlier releases always use.
+            // A queue at the leader leads back to the initial window, which members of earlier releases
+            // always use.
             Load::Full if is_reduced => self.bytes + cost / 4,
             Load::Full => (self.bytes - cost / 2).max(INITIAL_WINDOW_BYTES),
             // The excess then waits on this member, where it costs no traffic.

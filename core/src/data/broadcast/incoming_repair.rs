@@ -15,8 +15,8 @@ const PAUSE_FACTOR: u32 = 4;
 const WAIT_MAX: Duration = Duration::from_secs(5);
 /// A payload with fewer fragments is probably the last one of its response.
 const FULL_PAYLOAD_FRAGMENTS: u8 = 8;
-/// A member outpaces all others if it has sent `OUTPACING_FRAGMENTS` of the last `COMPARED_FRAGMENTS`. Members that
-/// share this node's link as their bottleneck get about equal parts of it.
+/// A member outpaces all others if it has sent `OUTPACING_FRAGMENTS` of the last `COMPARED_FRAGMENTS`.
+/// Members that share this node's link as their bottleneck get about equal parts of it.
 const COMPARED_FRAGMENTS: usize = 32;
 const OUTPACING_FRAGMENTS: usize = 24;
 

@@ -59,8 +59,8 @@ impl DeliveryProgress {
         self.in_flight > 1 && self.latency >= BACKLOG_LATENCY
     }
 
-    /// Returns the size of a full payload. Several fit the relay's window, or the link would idle while the last
-    /// acknowledgement of a single one returns.
+    /// Returns the size of a full payload. Several fit the relay's window, or the link would idle while the
+    /// last acknowledgement of a single one returns.
     pub(crate) fn payload_bytes(self) -> usize {
         PAYLOAD_BYTES_MAX.min(self.window_bytes / IN_FLIGHT_TARGET as usize)
     }

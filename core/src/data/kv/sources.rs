@@ -1,7 +1,7 @@
 //! Replaces a slow source of the initial sync (rule C17).
 //!
-//! After a slow response, the next one is requested from another member, and the faster of the two continues. Asking
-//! both at once would fetch many keys twice.
+//! After a slow response, the next one is requested from another member, and the faster of the two continues.
+//! Asking both at once would fetch many keys twice.
 
 use core::time::Duration;
 
@@ -12,9 +12,11 @@ use crate::base::time::Time;
 use crate::data::source_trials::SourceTrials;
 use crate::transport::context::Ctx;
 
-/// A response is slow if it takes this many probe intervals. A trial can be much slower, and delays its source's writes.
+/// A response is slow if it takes this many probe intervals. A trial can be much slower, and delays its
+/// source's writes.
 const SLOW_PERIODS: u32 = 4;
-/// The first pause between two trials, in the time of a slow response. Each change of the source restarts a pass.
+/// The first pause between two trials, in the time of a slow response. Each change of the source restarts a
+/// pass.
 const PAUSE_RESPONSES: u32 = 8;
 /// The sync returns to the previous source only if that was this many times as fast.
 const RETURN_FACTOR: u32 = 2;
@@ -41,8 +43,8 @@ impl SourceComparison {
         }
     }
 
-    /// Records a payload of a response, and returns the member that should replace its sender. `has_more` ends a
-    /// truncated response. All of those have the same size, so their times are comparable.
+    /// Records a payload of a response, and returns the member that should replace its sender. `has_more`
+    /// ends a truncated response. All of those have the same size, so their times are comparable.
     pub(super) fn on_entries(&mut self, from: NodeId, has_more: bool, cx: &Ctx<'_>) -> Option<NodeId> {
         self.response.take_if(|(source, _)| *source != from);
         let (_, began_at) = *self.response.get_or_insert((from, cx.now));

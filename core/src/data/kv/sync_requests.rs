@@ -1,7 +1,7 @@
 //! The requests of the initial sync and of the handover (rules D12 and D15).
 //!
-//! The requester compares its table with that of another member. Unlike any other comparison, this one covers the whole
-//! table, including recently changed keys.
+//! The requester compares its table with that of another member. Unlike any other comparison, this one covers
+//! the whole table, including recently changed keys.
 //!
 //! ```text
 //! new member ── Compare: fingerprints of its whole table ─► synced member
@@ -9,8 +9,8 @@
 //!     ◄── Compare without a grant: fingerprints of the same parts
 //! ```
 //!
-//! The requests end once every part has matched in at least one response. A part with a busy key never matches, so a
-//! [pass](super::pass) takes over as soon as any member writes.
+//! The requests end once every part has matched in at least one response. A part with a busy key never
+//! matches, so a [pass](super::pass) takes over as soon as any member writes.
 
 use alloc::boxed::Box;
 use core::time::Duration;
@@ -145,8 +145,8 @@ impl Kv {
 
     /// Whether new entries with this purpose make their sender the receiver of the next request.
     ///
-    /// New writes do so only in a synced member's response. A steady writer would otherwise get every request, so
-    /// that it serves all new members, or no source is ever asked if it is syncing too.
+    /// New writes do so only in a synced member's response. A steady writer would otherwise get every
+    /// request, so that it serves all new members, or no source is ever asked if it is syncing too.
     pub(super) fn may_choose_partner(&self, arrival: Arrival, purpose: KvPurpose) -> bool {
         purpose != KvPurpose::Fresh
             || arrival.is_response && self.initial_sync.synced_peer == Some(arrival.from)
@@ -177,8 +177,8 @@ impl Kv {
         }
     }
 
-    /// Handles the fingerprints that end a response, and completes the initial sync or the handover if nothing
-    /// remains. For the initial sync, only a synced responder counts.
+    /// Handles the fingerprints that end a response, and completes the initial sync or the handover if
+    /// nothing remains. For the initial sync, only a synced responder counts.
     pub(super) fn on_summary(
         &mut self,
         from: NodeId,

@@ -50,8 +50,9 @@ impl Kv {
             return;
         }
 
-        // A leaving member takes no part in another member's pass, which a summary from before the leave could
-        // complete. Its own pass visits no range twice, so it would not hand over the keys that it took now.
+        // A leaving member takes no part in another member's pass, which a summary from before the leave
+        // could complete. Its own pass visits no range twice, so it would not hand over the keys that it took
+        // now.
         let involves_pass = self.pass.is_some() || is_pass_request(message);
         if !involves_pass || !self.is_handing_over() {
             self.respond_to_sync_message(from, message, responder, peers, cx);

@@ -151,7 +151,8 @@ impl Store {
         true
     }
 
-    /// Tells a leaving member which of its offered maps this member will not take, because their owners have left.
+    /// Tells a leaving member which of its offered maps this member will not take, because their owners have
+    /// left.
     pub(super) fn decline_departed_maps(
         &self,
         from: Peer,

@@ -34,8 +34,9 @@ const BACKLOG_RESPONSE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The unsent writes that the last segment could not take.
 ///
-/// Readers see a segment only when they reach the version of the map from which it was taken (rule D4). While a busy
-/// map has a backlog, that version keeps moving away, so they would see nothing new. A snapshot's version stays.
+/// Readers see a segment only when they reach the version of the map from which it was taken (rule D4). While
+/// a busy map has a backlog, that version keeps moving away, so they would see nothing new. A snapshot's
+/// version stays.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Backlog {
     Since(Time),
@@ -84,8 +85,9 @@ impl LocalMap {
         }
     }
 
-    /// Returns whether to respond to a pull of the versions after `from`. A response would delay a backlog for all
-    /// members. Versions in that backlog would also be sent again, and older ones can come from other members.
+    /// Returns whether to respond to a pull of the versions after `from`. A response would delay a backlog
+    /// for all members. Versions in that backlog would also be sent again, and older ones can come from other
+    /// members.
     pub(super) fn admit_pull(&mut self, from: u64, has_delegates: bool, now: Time) -> bool {
         if self.backlog.is_none() {
             return true;

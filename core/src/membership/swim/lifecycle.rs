@@ -1,8 +1,9 @@
 //! The local member's lifecycle: joining, publishing its record, and leaving.
 //!
 //! Files: [`local`] (the local record and incarnation), [`join_targets`] (the addresses to join through),
-//! [`own_seeds`], [`discovery`] (address lookups), [`join`], [`multicast`] (joining without an address), [`hints`] (members
-//! remembered across restarts), [`first_contact`], [`heal`] (partition healing) and [`leave`].
+//! [`own_seeds`], [`discovery`] (address lookups), [`join`], [`multicast`] (joining without an address),
+//! [`hints`] (members remembered across restarts), [`first_contact`], [`heal`] (partition healing) and
+//! [`leave`].
 
 pub(super) mod discovery;
 mod first_contact;

@@ -36,8 +36,9 @@ const FRUITLESS_PERIODS_MAX: u32 = 6;
 /// The backoff of exchanges that repair nothing.
 ///
 /// A write reaches distant members at different times, so the roots of a busy table differ although nothing
-/// is missing. The fingerprint of an item that never pauses even stays different, because each member keeps the one
-/// that it had last. A table that has stopped changing has no such explanation, and is compared without a pause.
+/// is missing. The fingerprint of an item that never pauses even stays different, because each member keeps
+/// the one that it had last. A table that has stopped changing has no such explanation, and is compared
+/// without a pause.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Fruitless {
     /// The local root hash at the last exchange, and the time of that exchange.

@@ -132,8 +132,8 @@ pub(crate) struct AgentArgs {
     pub(crate) keyring: Option<PathBuf>,
     /// How members reach each other: udp, tcp or tls. All agents need the same transport.
     ///
-    /// Choose tcp if the network blocks UDP, and tls if it requires certificates. Both use the port of --bind. They
-    /// are slower under packet loss, and do not support --multicast.
+    /// Choose tcp if the network blocks UDP, and tls if it requires certificates. Both use the port of
+    /// --bind. They are slower under packet loss, and do not support --multicast.
     #[arg(long, value_name = "TRANSPORT", default_value = "udp")]
     pub(crate) transport: Protocol,
     /// A second transport that this agent accepts, while the cluster changes its transport.
@@ -141,12 +141,12 @@ pub(crate) struct AgentArgs {
     /// As long as an agent accepts udp or tcp, a member without a certificate can join.
     #[arg(long, value_name = "TRANSPORT")]
     pub(crate) also_accept: Option<Protocol>,
-    /// For tls: a PEM file with the CAs that sign the members' certificates. All three TLS files are reloaded when
-    /// they change.
+    /// For tls: a PEM file with the CAs that sign the members' certificates. All three TLS files are reloaded
+    /// when they change.
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_ca_file: Option<PathBuf>,
-    /// For tls: a PEM file with this member's certificate, followed by any intermediate ones. The certificate needs
-    /// the usages serverAuth and clientAuth.
+    /// For tls: a PEM file with this member's certificate, followed by any intermediate ones. The certificate
+    /// needs the usages serverAuth and clientAuth.
     #[arg(long, value_name = "FILE")]
     pub(crate) tls_cert_file: Option<PathBuf>,
     /// For tls: a PEM file with the certificate's private key.

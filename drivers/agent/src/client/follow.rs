@@ -69,7 +69,8 @@ pub(crate) fn listen(agent: &mut Agent<'_>, json: bool) -> Result<(), Failure> {
     }
 }
 
-/// Exits the process once its pipe or its terminal is closed. A quiet cluster causes no write that would show that.
+/// Exits the process once its pipe or its terminal is closed. A quiet cluster causes no write that would show
+/// that.
 fn exit_on_closed_output() -> Result<(), Failure> {
     let exit_when_closed = || {
         // Without requested events, only a hang-up or an error ends the wait.

@@ -40,7 +40,8 @@ pub(crate) struct InfoView {
     /// The locks that the leader has asked this member to yield, because it has a bad link.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) yielding: Vec<String>,
-    /// The schedules whose records this member has not read, with the time in which nobody else has held their locks.
+    /// The schedules whose records this member has not read, with the time in which nobody else has held
+    /// their locks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) uncontested_ms: BTreeMap<String, u64>,
 }

@@ -1,7 +1,7 @@
 //! Since when nobody can have run a schedule that this member holds or waits for.
 //!
-//! A schedule without a record may be new, or its record may have been deleted or lost. Its holder may make up for a
-//! due time only if no other process can have started that run.
+//! A schedule without a record may be new, or its record may have been deleted or lost. Its holder may make
+//! up for a due time only if no other process can have started that run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,8 @@ use super::Driver;
 pub(super) struct Standbys {
     /// The requested locks whose records this member has not read.
     ///
-    /// Each has the time of its request, or of the end of another member's turn. That is `None` during the turn.
+    /// Each has the time of its request, or of the end of another member's turn. That is `None` during the
+    /// turn.
     requests: BTreeMap<String, Option<Time>>,
     /// The latest change of the quorum state or the roster, or the latest sign of a recovery.
     disturbed_at: Time,
@@ -59,8 +60,8 @@ impl Standbys {
 }
 
 impl Driver {
-    /// Returns each lock of a schedule whose record this member has not read, with the time for which this member has
-    /// held it, or has seen that nobody did.
+    /// Returns each lock of a schedule whose record this member has not read, with the time for which this
+    /// member has held it, or has seen that nobody did.
     #[doc(hidden)]
     pub fn uncontested_standbys(&self) -> impl Iterator<Item = (&str, Duration)> {
         let is_up = self.node.quorum().quorum_state() == QuorumState::Up;

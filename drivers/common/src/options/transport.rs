@@ -8,8 +8,9 @@ use super::choices::Naming;
 
 /// How the datagrams of a member travel: over UDP, which is the default, over TCP, or over mutual TLS.
 ///
-/// TCP needs the feature `tcp`, and TLS the feature `tls` or `tls-no-provider`. Without it, the member does not start.
-/// It never falls back to another transport. See the guide "TCP and TLS" for the limits, and for a migration.
+/// TCP needs the feature `tcp`, and TLS the feature `tls` or `tls-no-provider`. Without it, the member does
+/// not start. It never falls back to another transport. See the guide "TCP and TLS" for the limits, and for a
+/// migration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[doc(alias = "TCP", alias = "TLS")]
 #[non_exhaustive]
@@ -35,19 +36,21 @@ impl Transport {
 
     /// Returns mutual TLS 1.3 with these PEM files, which are reloaded when they change.
     ///
-    /// The certificate needs the [server name](Self::server_name), and the usages `serverAuth` and `clientAuth`.
+    /// The certificate needs the [server name](Self::server_name), and the usages `serverAuth` and
+    /// `clientAuth`.
     pub fn tls(ca: impl Into<PathBuf>, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         let tls_files = Some([ca.into(), certificate.into(), key.into()]);
         Self { sent: Protocol::Tls, tls_files, ..Self::default() }
     }
 
-    /// Sets the DNS name that the certificate of every member must have. The default is the name of the cluster.
+    /// Sets the DNS name that the certificate of every member must have. The default is the name of the
+    /// cluster.
     pub fn server_name(self, name: impl Into<String>) -> Self {
         Self { server_name: Some(name.into()), ..self }
     }
 
-    /// Also accepts `other`, while the cluster changes its transport. **Unless both are TLS, a member without a
-    /// certificate can join.**
+    /// Also accepts `other`, while the cluster changes its transport. **Unless both are TLS, a member without
+    /// a certificate can join.**
     pub fn also_accept(self, other: Self) -> Self {
         Self {
             sent: self.sent,

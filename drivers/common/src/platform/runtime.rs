@@ -61,8 +61,8 @@ pub trait Runtime: fmt::Debug + Send + Sync + 'static {
 /// `Runtime`.
 ///
 /// The transport may lose, delay, duplicate and reorder datagrams, but must keep their boundaries. For a
-/// transport over a stream, see "Use a transport other than UDP" in the embedding guide. TCP and TLS are built in:
-/// see [`Transport`](crate::Transport).
+/// transport over a stream, see "Use a transport other than UDP" in the embedding guide. TCP and TLS are
+/// built in: see [`Transport`](crate::Transport).
 ///
 /// No method may block. Several threads may send concurrently. The node drops the socket after it has stopped
 /// and all its handles are dropped.

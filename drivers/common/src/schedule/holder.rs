@@ -31,8 +31,8 @@ pub trait Holder: Sync {
     fn started_at(&self) -> Option<Duration> {
         None
     }
-    /// Returns for how long this member has held the lock or seen that nobody did, without having read a record. No
-    /// run can have started in that time.
+    /// Returns for how long this member has held the lock or seen that nobody did, without having read a
+    /// record. No run can have started in that time.
     fn uncontested_for(&self) -> Duration {
         Duration::ZERO
     }

@@ -91,8 +91,8 @@ impl<'a, H: Holder> Turn<'a, H> {
         Ok(None)
     }
 
-    /// Stores the first record. That can be long after the start, and a run that was due meanwhile is made up for,
-    /// unless another process may have started it.
+    /// Stores the first record. That can be long after the start, and a run that was due meanwhile is made up
+    /// for, unless another process may have started it.
     async fn create(&self) -> TurnResult {
         // The clock is read last, so that the time without other holders is never overstated.
         let uncontested = self.holder.uncontested_for();

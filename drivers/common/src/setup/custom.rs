@@ -52,15 +52,17 @@ fn matches_request(requested: SocketAddr, local: SocketAddr) -> bool {
         && (requested.port() == 0 || requested.port() == local.port())
 }
 
-/// Defines the methods `transport` and `socket` of a driver's builder. The builder must have a field `socket`.
+/// Defines the methods `transport` and `socket` of a driver's builder. The builder must have a field
+/// `socket`.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! socket_method {
     () => {
         /// Selects TCP or mutual TLS instead of UDP. All members of a cluster need the same transport.
         ///
-        /// With TCP or TLS, the start fails if the transport's feature is missing, or beside multicast, a custom
-        /// [`socket`](Self::socket), a custom runtime or a `Host`. A simulated test ignores the transport.
+        /// With TCP or TLS, the start fails if the transport's feature is missing, or beside multicast, a
+        /// custom [`socket`](Self::socket), a custom runtime or a `Host`. A simulated test ignores the
+        /// transport.
         #[doc(alias = "TCP", alias = "TLS")]
         pub fn transport(mut self, transport: $crate::Transport) -> Self {
             self.setup.transport = transport;

@@ -51,7 +51,8 @@ impl NodeSetup {
         Err(unusable(&format!("this program was built without the feature `{feature}`")))
     }
 
-    /// Fails if the application's own socket would replace TCP or TLS. Only the simulator ignores the transport.
+    /// Fails if the application's own socket would replace TCP or TLS. Only the simulator ignores the
+    /// transport.
     pub(super) fn check_transport(
         &self,
         socket: &NodeSocket,

@@ -16,8 +16,8 @@ use crate::base::trouble::Trouble;
 
 /// The default number of notices in a queue. Broadcasts count only towards its bytes.
 pub const NOTICES_MAX: usize = 4_096;
-/// The bytes of broadcasts, queries and responses in a notice queue, unless the node's cache is larger. A single larger
-/// notice is still queued.
+/// The bytes of broadcasts, queries and responses in a notice queue, unless the node's cache is larger. A
+/// single larger notice is still queued.
 pub const NOTICES_BYTES_MAX: usize = 16 << 20;
 /// The bytes that a broadcast takes besides its topic and payload, as in the node's cache.
 const BROADCAST_OVERHEAD_BYTES: usize = 130;
@@ -33,8 +33,8 @@ pub struct QueueLimits {
 }
 
 impl QueueLimits {
-    /// Returns the default limits for the readers of a node. A repair can deliver the node's whole cache faster than
-    /// anybody reads, so all of it must fit.
+    /// Returns the default limits for the readers of a node. A repair can deliver the node's whole cache
+    /// faster than anybody reads, so all of it must fit.
     #[must_use]
     pub fn for_config(config: &Config) -> Self {
         let bytes = NOTICES_BYTES_MAX.max(config.broadcast.cache_bytes_max as usize);
@@ -53,8 +53,8 @@ impl QueueLimits {
         self.bytes
     }
 
-    /// Returns the bytes that a notice takes. Only broadcasts, queries and responses take any, because other members
-    /// control their size.
+    /// Returns the bytes that a notice takes. Only broadcasts, queries and responses take any, because other
+    /// members control their size.
     #[must_use]
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other notices are short")]
     pub fn bytes_of(self, notice: &Notice<'_>) -> usize {

@@ -1,6 +1,7 @@
 //! The two ends of a connection.
 //!
-//! An error of the kind [`MISMATCH`] shows a peer with another transport, CA or name. Health reports only those.
+//! An error of the kind [`MISMATCH`] shows a peer with another transport, CA or name. Health reports only
+//! those.
 
 use std::io::{self, ErrorKind, Write as _};
 use std::net::SocketAddr;
@@ -55,7 +56,7 @@ pub(super) struct Connection {
     pub(super) is_waiting: bool,
     /// Whether the other end has shown that it is a member.
     pub(super) is_confirmed: bool,
-    /// Whether the dialled address differs from that of the receiver.
+    /// Whether the dialled address differs from the receiving member's address.
     pub(super) is_alias: bool,
     /// The host that has opened an incoming connection, or its proxy.
     pub(super) source: Option<SocketAddr>,
@@ -147,7 +148,8 @@ impl Connection {
         }
     }
 
-    /// Reads once, and appends the complete datagrams to `received`. Returns whether the socket may have more.
+    /// Reads once, and appends the complete datagrams to `received`. Returns whether the socket may have
+    /// more.
     pub(super) fn read(
         &mut self,
         hub: &Hub,
@@ -230,8 +232,8 @@ impl Connection {
         let source = self.source.ok_or(ErrorKind::NotConnected)?;
         let is_dialled = |addr: SocketAddr| (addr.ip(), addr.port()) == (dialled.ip(), dialled.port());
 
-        // The core takes a seed for its own address if its Join comes back from there (rule D12). Through a load
-        // balancer, the connection ends at another address than the dialled one.
+        // The core takes a seed for its own address if its Join comes back from there (rule D12). Through a
+        // load balancer, the connection ends at another address than the dialled one.
         if process == hub.process {
             sender = if is_dialled(local) { local } else { source };
         } else if let (SocketAddr::V6(sender), SocketAddr::V6(source)) = (&mut sender, source) {

@@ -1,7 +1,7 @@
 //! The format of a connection, which `docs/internals/wire-format.md` specifies.
 //!
-//! A frame is a length of two bytes, and that many bytes. The first frame is a greeting. Afterwards, an empty frame is
-//! a *poll*, and any other one is a datagram. The only bytes in the other direction are [`Answer`]s.
+//! A frame is a length of two bytes, and that many bytes. The first frame is a greeting. Afterwards, an empty
+//! frame is a *poll*, and any other one is a datagram. The only bytes in the other direction are [`Answer`]s.
 
 use std::io;
 use std::net::SocketAddr;
@@ -24,7 +24,8 @@ pub(super) enum Answer {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Greeting {
-    /// The address at which the sender listens. Behind a proxy, the source of the connection does not show it.
+    /// The address at which the sender listens. Behind a proxy, the source of the connection does not show
+    /// it.
     pub(super) sender: SocketAddr,
     pub(super) dialled: SocketAddr,
     /// A random number, by which a process recognises a connection to itself.
@@ -101,8 +102,8 @@ impl Decoder {
     }
 }
 
-/// The body of the fuzz target `frames`. The first byte selects the size of the reads, and whether a valid greeting
-/// precedes the other bytes.
+/// The body of the fuzz target `frames`. The first byte selects the size of the reads, and whether a valid
+/// greeting precedes the other bytes.
 ///
 /// # Panics
 /// Panics if the frames depend on the size of the reads, or the decoder keeps more than one frame.

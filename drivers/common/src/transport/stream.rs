@@ -91,7 +91,8 @@ impl Stream {
         session.decrypt(bytes).map(Cow::Owned).inspect_err(|_| _ = session.write_records(&mut self.socket))
     }
 
-    /// Makes the closing of the socket discard its unsent bytes, which the kernel would otherwise deliver late.
+    /// Makes the closing of the socket discard its unsent bytes, which the kernel would otherwise deliver
+    /// late.
     pub(super) fn discard_unsent(&self) {
         _ = socket2::SockRef::from(&self.socket).set_linger(Some(std::time::Duration::ZERO));
     }

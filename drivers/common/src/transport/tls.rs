@@ -1,6 +1,7 @@
 //! Mutual TLS 1.3 with rustls.
 //!
-//! A certificate proves membership, not identity: it needs the CA's signature and the name that all members share.
+//! A certificate proves membership, not identity: it needs the CA's signature and the name that all members
+//! share.
 
 mod credentials;
 
@@ -122,7 +123,8 @@ impl Certificates for Watched {
 
 struct TlsSession {
     connection: rustls::Connection,
-    /// The name that the client's certificate must have, until it is checked. rustls checks only that of a server.
+    /// The name that the client's certificate must have, until it is checked. rustls checks only that of a
+    /// server.
     unchecked_name: Option<ServerName<'static>>,
 }
 

@@ -58,8 +58,8 @@ pub(crate) fn add_many_requests(plan: &mut Plan) {
     }
 }
 
-/// Adds about half of these faults of a deployment. The cluster grows to at most `nodes_max` members, because a test may
-/// rely on that bound.
+/// Adds about half of these faults of a deployment. The cluster grows to at most `nodes_max` members, because
+/// a test may rely on that bound.
 pub(crate) fn add_deployment_faults(plan: &mut Plan, kinds: &[Kind], nodes_max: u32, has_requests: bool) {
     let mut builder = PlanBuilder {
         random: Random::of(plan.seed, Purpose::Requests, 8),

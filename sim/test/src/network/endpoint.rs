@@ -21,7 +21,8 @@ use super::address::{AddressNumber, SOCKET_PORT};
 /// The maximum network number.
 pub const NETWORKS_MAX: u8 = 80;
 
-/// An address that every host has, like that of Docker's bridge. A datagram to it returns to its sender, from there.
+/// An address that every host has, like that of Docker's bridge. A datagram to it returns to its sender, from
+/// there.
 pub const BRIDGE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(172, 17, 0, 1)), SOCKET_PORT);
 
 const DEFAULT_OCTET: u8 = 10;

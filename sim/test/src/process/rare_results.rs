@@ -1,4 +1,5 @@
-//! Returns the rare results that the API documents, without the load or the timing that they need in production.
+//! Returns the rare results that the API documents, without the load or the timing that they need in
+//! production.
 
 use core::fmt;
 use std::collections::BTreeSet;
@@ -9,7 +10,8 @@ use bruit_core::requests::RequestFailure;
 use bruit_core::{Answer, Command, Node, Notice, Phase, Rejected};
 use serde::{Deserialize, Serialize};
 
-/// A documented result that ordinary faults hardly ever cause. Each has only the effects that it may have in production.
+/// A documented result that ordinary faults hardly ever cause. Each has only the effects that it may have in
+/// production.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -18,8 +20,8 @@ pub enum RareResult {
     KvResync,
     /// The same for the member maps.
     MapResync,
-    /// A reader of a Tokio service misses the notice that is queued before a broadcast, and gets `Lagged` or a
-    /// count in `Message::missed`.
+    /// A reader of a Tokio service misses the notice that is queued before a broadcast, and gets `Lagged` or
+    /// a count in `Message::missed`.
     Lagged,
     /// A broadcast or a KV delete is rejected as `Busy`. The first one of a process never is.
     Busy,

@@ -19,7 +19,8 @@ pub(super) struct SimBackend<'a> {
     /// The node's outputs that have not yet been delivered to the application.
     pub(super) outputs: &'a mut NodeOutputs,
     pub(super) effects: &'a Effects,
-    /// False while commands of `App::start` wait for the join. They have their ids, which only the node can honour.
+    /// False while commands of `App::start` wait for the join. They have their ids, which only the node can
+    /// honour.
     pub(super) may_intercept: bool,
 }
 

@@ -15,7 +15,8 @@ use crate::process::Process;
 
 /// One in this many seeds has a run with additions.
 const SEED_INTERVAL: u64 = 2;
-/// The chance of each addition in such a run, in parts per million. One addition can hide the bug that another finds.
+/// The chance of each addition in such a run, in parts per million. One addition can hide the bug that
+/// another finds.
 const ADDITION_PPM: u32 = 700_000;
 
 /// Returns the basic kinds of fault whose effects a fault of a deployment includes.
@@ -105,7 +106,8 @@ impl<P: Process + fmt::Debug + 'static> Runner<'_, P> {
         Some(Found { plan, violation, aim: None, extra_runs: additions })
     }
 
-    /// Returns the plan of a seed with additions. It omits the long outages, which take most of a seed's time.
+    /// Returns the plan of a seed with additions. It omits the long outages, which take most of a seed's
+    /// time.
     fn plan_with(&self, seed: u64, additions: &[ExtraRun]) -> Plan {
         let mut plan = self.target.plan(seed);
         if additions.contains(&ExtraRun::RareResults) {

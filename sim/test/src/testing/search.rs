@@ -46,7 +46,8 @@ struct Seeds {
 
 impl<P: Process + fmt::Debug + 'static> Runner<'_, P> {
     /// Returns the failure of the lowest seed. An aimed run counts only if no seed fails by itself, and an
-    /// extra run only if no other run fails. Neither thus changes how a test fails that would fail without them.
+    /// extra run only if no other run fails. Neither thus changes how a test fails that would fail without
+    /// them.
     pub(super) fn first_failure(&self, seeds: Range<u64>, progress: &Progress) -> Option<Found> {
         let Range { start, end } = seeds;
         let seeds = Seeds {

@@ -90,8 +90,8 @@ impl Host {
         }
     }
 
-    /// Offers the service's entry point to the test's [`workload`](super::Test::workload), such as a handle or the
-    /// sender of a channel. Until then, the process gets no requests, as if its port were closed.
+    /// Offers the service's entry point to the test's [`workload`](super::Test::workload), such as a handle
+    /// or the sender of a channel. Until then, the process gets no requests, as if its port were closed.
     pub fn expose(&self, entry_point: impl Clone + Send + 'static) {
         // A handle must not be dropped while the machine is locked.
         let earlier = self.machine.state().entry_point.replace(Box::new(entry_point));

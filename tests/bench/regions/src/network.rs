@@ -1,7 +1,7 @@
 //! Delays and drops the packets between the members, which needs no `netem` in the kernel.
 //!
-//! Member n listens on 10.9.0.n, and the others reach it as 10.9.1.n. That subnet is routed to a TUN device, whose
-//! packets return with the two subnets swapped. The swap leaves all checksums valid.
+//! Member n listens on 10.9.0.n, and the others reach it as 10.9.1.n. That subnet is routed to a TUN device,
+//! whose packets return with the two subnets swapped. The swap leaves all checksums valid.
 
 use std::net::Ipv4Addr;
 use std::process::Command;

@@ -1,7 +1,8 @@
-//! The tasks that wait for a result: requests to shards, register writes, and locks for which members compete.
+//! The tasks that wait for a result: requests to shards, register writes, and locks for which members
+//! compete.
 //!
-//! Each task has a fixed cadence. Requests are independent of each other, and are tried three times. The other tasks
-//! retry until they succeed, and skip their turns meanwhile.
+//! Each task has a fixed cadence. Requests are independent of each other, and are tried three times. The
+//! other tasks retry until they succeed, and skip their turns meanwhile.
 
 use core::fmt::Debug;
 use core::time::Duration;

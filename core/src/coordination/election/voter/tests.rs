@@ -1,4 +1,5 @@
-//! Three real voters under random requests, slow disks, restarts and changes of the lease (rules E3, E5 and E25).
+//! Three real voters under random requests, slow disks, restarts and changes of the lease (rules E3, E5 and
+//! E25).
 //!
 //! The test adds only the messages, the disks and the members' records. It keeps to the checklist of
 //! `docs/guarantees.md`, and to the known limits of rule E3:
@@ -132,7 +133,7 @@ fn write(directory: &mut Directory, slot: Slot, bytes: Vec<u8>) {
 #[derive(Debug)]
 struct Seat {
     own: Process,
-    /// When the own process has left the cluster.
+    /// When that process has left the cluster.
     left_at: Option<Time>,
     stand_in: Option<Process>,
 }

@@ -26,8 +26,8 @@ const fn stamp(index: u64) -> Stamp {
     Stamp { era: 9, ballot: BALLOT, index }
 }
 
-/// Returns one message of each kind, with keys, values, blobs and replica sets of the given sizes. `trailing` is the
-/// value of the fields that earlier releases omit.
+/// Returns one message of each kind, with keys, values, blobs and replica sets of the given sizes. `trailing`
+/// is the value of the fields that earlier releases omit.
 fn messages(
     key_len: usize,
     value_len: usize,

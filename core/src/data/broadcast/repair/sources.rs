@@ -27,8 +27,8 @@ impl Sources {
         Self { origin, ..Self::default() }
     }
 
-    /// Records that a member has some of the messages. The origin is never displaced, because it may have the only
-    /// copy.
+    /// Records that a member has some of the messages. The origin is never displaced, because it may have the
+    /// only copy.
     pub(super) fn add(&mut self, id: NodeId) {
         self.members.retain(|member| *member != id);
         if self.members.len() == SOURCES_MAX {
@@ -52,8 +52,9 @@ impl Sources {
         self.members.iter().rev().copied()
     }
 
-    /// A gap often comes from a backlog at the origin. Each repair would lengthen that backlog, and so cause the next
-    /// gap. Without delegates, the origin has sent every copy anyway, and the others lack the same messages.
+    /// A gap often comes from a backlog at the origin. Each repair would lengthen that backlog, and so cause
+    /// the next gap. Without delegates, the origin has sent every copy anyway, and the others lack the same
+    /// messages.
     fn may_ask(&self, id: NodeId, attempts: u8) -> bool {
         !self.has_delegates || attempts >= ATTEMPTS_WITHOUT_ORIGIN || id != self.origin
     }
@@ -63,7 +64,8 @@ impl Sources {
         self.latest_first().any(|id| self.may_ask(id, attempts))
     }
 
-    /// Chooses the receiver of the next request, and forgets it as a source. `failed` has got the previous request.
+    /// Chooses the receiver of the next request, and forgets it as a source. `failed` has got the previous
+    /// request.
     pub(super) fn take_next(
         &mut self,
         failed: Option<NodeId>,

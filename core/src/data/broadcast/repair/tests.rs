@@ -246,8 +246,8 @@ fn later_message_restarts_the_wait_only_if_it_can_be_delivered() {
     assert_eq!(wait(2, Order::Origin), None);
 }
 
-/// Returns the attempt at which the origin gets a request, after these members have reported the messages. All deny
-/// them later.
+/// Returns the attempt at which the origin gets a request, after these members have reported the messages.
+/// All deny them later.
 fn attempt_at_origin(members: u64, sources: &[u64]) -> Option<usize> {
     let mut search = Search::after(members, Duration::from_secs(1));
     for source in sources {

@@ -33,8 +33,8 @@ fn write_each(lan: &mut Lan, id: u64, keys: impl Iterator<Item = usize>, write: 
     }
 }
 
-/// Runs `write` while no write reaches another member, and then lets anti-entropy run. Returns the bytes that member 2
-/// has sent for that.
+/// Runs `write` while no write reaches another member, and then lets anti-entropy run. Returns the bytes that
+/// member 2 has sent for that.
 fn reconcile(lan: &mut Lan, write: impl FnOnce(&mut Lan)) -> usize {
     lan.dropped_kinds.extend([Kind::Publish, Kind::Compare]);
     write(lan);

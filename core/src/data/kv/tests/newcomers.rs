@@ -107,8 +107,8 @@ fn newcomers_do_not_all_fetch_the_keys_from_their_seed() {
     assert!(served < 6, "the seed has sent {served} responses to 6 newcomers");
 }
 
-/// Lets a newcomer begin to fetch 1.2 MB from a member with 256 kbit/s, while another one rewrites a key or not.
-/// Returns the milliseconds until it is complete.
+/// Lets a newcomer begin to fetch 1.2 MB from a member with 256 kbit/s, while another one rewrites a key or
+/// not. Returns the milliseconds until it is complete.
 fn time_beside_a_slow_source(has_writes: bool) -> u64 {
     let mut lan = lan(3);
     for batch in 0..60 {

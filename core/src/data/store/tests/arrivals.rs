@@ -199,8 +199,8 @@ fn members_that_leave_together_hand_both_maps_to_the_one_that_stays() {
     }
 }
 
-/// Lets member 1 leave while only member 2, which keeps departed maps, receives its datagrams. Member 2 then leaves
-/// too. Member 3 keeps such maps if `keeps_left`.
+/// Lets member 1 leave while only member 2, which keeps departed maps, receives its datagrams. Member 2 then
+/// leaves too. Member 3 keeps such maps if `keeps_left`.
 fn leave_with_a_departed_map(keeps_left: bool) -> Lan {
     let mut lan = Lan::with(0, &config());
     for id in 1..=8 {

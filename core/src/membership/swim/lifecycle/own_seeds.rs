@@ -1,7 +1,7 @@
 //! The seeds that are addresses of this process, and for which it therefore does not wait (rule D12).
 //!
-//! A datagram to a local address has that address and the listening port as its source. So can one that a load balancer
-//! sends back, but only the driver knows the host's addresses, and it drops such a datagram.
+//! A datagram to a local address has that address and the listening port as its source. So can one that a
+//! load balancer sends back, but only the driver knows the host's addresses, and it drops such a datagram.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -17,7 +17,8 @@ use crate::membership::swim::Membership;
 use crate::transport::context::Ctx;
 use crate::wire::Record;
 
-/// The pause between two tests of a seed at which others observe this node. Behind a load balancer, they never end.
+/// The pause between two tests of a seed at which others observe this node. Behind a load balancer, they
+/// never end.
 const TEST_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -27,7 +28,8 @@ pub(in crate::membership::swim) struct OwnSeeds {
     advertised: SocketAddr,
     next_test: Time,
     test_delay: Duration,
-    /// The member whose observation has caused the latest test, and the tested seed. It reports that only once.
+    /// The member whose observation has caused the latest test, and the tested seed. It reports that only
+    /// once.
     observation: Option<(NodeId, SocketAddr)>,
 }
 
@@ -49,7 +51,8 @@ impl OwnSeeds {
 }
 
 impl Membership {
-    /// Handles a Join with this node's id. Returns whether it shows that a seed is an address of this process.
+    /// Handles a Join with this node's id. Returns whether it shows that a seed is an address of this
+    /// process.
     pub(in crate::membership::swim) fn note_own_seed(
         &mut self,
         cookie: u64,
@@ -83,8 +86,8 @@ impl Membership {
         true
     }
 
-    /// Advertises the first own seed, if no other member will tell this node its address. Drivers put the address of
-    /// the default route first.
+    /// Advertises the first own seed, if no other member will tell this node its address. Drivers put the
+    /// address of the default route first.
     fn adopt_own_seed_if_alone(&mut self, cx: &mut Ctx<'_>) {
         let local = self.members.local.addr;
         if !local.ip().is_unspecified() || !self.join_targets.has_no_target_except(local) {
@@ -98,8 +101,8 @@ impl Membership {
         }
     }
 
-    /// Sends a Join to a seed at which a member observes this node. It comes back from there if the host has moved to
-    /// that address.
+    /// Sends a Join to a seed at which a member observes this node. It comes back from there if the host has
+    /// moved to that address.
     pub(in crate::membership::swim) fn test_observed_seed(
         &mut self,
         observer: NodeId,
@@ -119,8 +122,8 @@ impl Membership {
         }
     }
 
-    /// Forgets the own seeds after a change of address, because another member may get the former addresses. Those that
-    /// this host still has are recognised again.
+    /// Forgets this member's own seeds after a change of address, because another member may get the former
+    /// addresses. Those that this host still has are recognised again.
     pub(crate) fn review_own_seeds(&mut self, cx: &mut Ctx<'_>) {
         let own = &mut self.join_targets.own;
         if own.addrs.is_empty() || own.advertised == self.members.local.addr {

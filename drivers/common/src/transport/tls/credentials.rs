@@ -69,7 +69,8 @@ fn provider() -> io::Result<Arc<CryptoProvider>> {
     })
 }
 
-/// Returns the life of a valid certificate. The errors for distant times reveal it, which saves an X.509 parser.
+/// Returns the life of a valid certificate. The errors for distant times reveal it, which saves an X.509
+/// parser.
 fn validity(chain: &[CertificateDer<'_>], verifier: &dyn ClientCertVerifier) -> Range<u64> {
     let limit = |seconds| {
         let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));

@@ -15,9 +15,11 @@ use crate::transport::hub::lock;
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for the handshake and the greeting. A busy host would only get busier if it had to repeat them.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause after a failed attempt. Datagrams to that address are dropped meanwhile, and their retries back off.
+/// The pause after a failed attempt. Datagrams to that address are dropped meanwhile, and their retries back
+/// off.
 pub(super) const REDIAL_PAUSE: Duration = Duration::from_millis(250);
-/// The life of a connection through a load balancer, so that the next Join can reach another member (rule B18).
+/// The life of a connection through a load balancer, so that the next Join can reach another member
+/// (rule B18).
 pub(super) const ALIAS_LIFE: Duration = Duration::from_secs(2);
 /// Shorter than the idle timeouts of common NAT gateways, which forget a connection silently.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(180);
@@ -26,7 +28,8 @@ const AGE_MAX: Duration = Duration::from_secs(900);
 /// The least time between two sweeps.
 const SWEEP_PAUSE: Duration = Duration::from_millis(250);
 
-/// Returns when a connection is no longer wanted. `senders` are the addresses in the greetings of open connections.
+/// Returns when a connection is no longer wanted. `senders` are the addresses in the greetings of open
+/// connections.
 fn retires_at(token: Token, connection: &Connection, senders: &HashSet<SocketAddr>) -> Instant {
     let idle_at = connection.used_at + IDLE_TIMEOUT;
     let aged_at = connection.opened_at + AGE_MAX;
