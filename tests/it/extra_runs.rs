@@ -173,11 +173,13 @@ fn extra_runs_add_no_restart_and_no_member_to_a_test_without_crashes() {
     let is_new_process = |event: &Happening<'_>, now| {
         matches!(event, Happening::Restarted { .. } | Happening::Started { .. }) && now > Time::ZERO
     };
-    assert!(first_with(senders().without(Kind::Crashes), is_new_process).is_none());
+    let growing = || senders().nodes(1..=2).seeds(0..24);
+    assert!(first_with(growing().without(Kind::Crashes), is_new_process).is_none());
 
     let is_late_join =
         |event: &Happening<'_>, now| matches!(event, Happening::Started { .. }) && now > Time::ZERO;
-    let failure = first_with(senders(), is_late_join).expect("a member joins late");
+    let failure = first_with(growing(), is_late_join).expect("a member joins late");
     assert_eq!(failure.extra_runs, [ExtraRun::Deployment]);
-    assert!(first_with(senders().without(Kind::LateJoins), is_late_join).is_none());
+    assert!(first_with(growing().without(Kind::LateJoins), is_late_join).is_none());
+    assert!(first_with(growing().nodes(1..=1), is_late_join).is_none());
 }

@@ -131,6 +131,11 @@ fn stored_fuzz_inputs_for_journals_and_state_files_cause_no_panic() {
     replay("files", files::files);
 }
 
+#[test]
+fn stored_fuzz_inputs_for_tcp_frames_cause_no_panic() {
+    replay("frames", bruit_driver::fuzz_frames);
+}
+
 /// Returns the names in a subdirectory of `fuzz`, without extensions, sorted.
 fn names(subdirectory: &str) -> Vec<String> {
     let directory = fuzz_directory().join(subdirectory);
@@ -152,6 +157,7 @@ fn every_fuzz_target_has_a_replay_test() {
             "commands",
             "election",
             "files",
+            "frames",
             "kv",
             "locks",
             "node",

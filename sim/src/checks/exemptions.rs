@@ -91,7 +91,7 @@ exemptions! {
         /// A forced roster has dropped a voter or a replica, and no recovery has settled that.
         ForcedRoster: "They still need a majority of the previous voters, or a [recovery]",
         /// A roster was forced while an earlier release ran, and no registers have been stored yet (rule I7).
-        OldReleaseForce: "a force can require that recovery even though no register was ever written",
+        OldReleaseForce: "a forced roster can need a recovery of the registers although none was ever written",
         /// A member has stored the registers of a cluster that was created separately.
         OtherGeneration: "replaces no copy until an operator chooses it",
         /// An operator has removed a voter with the command that does not wait for evidence.

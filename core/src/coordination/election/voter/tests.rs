@@ -58,7 +58,7 @@ impl Process {
             ..ElectionConfig::standard()
         };
         let epoch = WALL_CLOCK.at(now);
-        let mut boot = Boot::new(id, "voter", crate::virtual_addr(id.0), epoch, [1; 32]);
+        let mut boot = Boot::new(id, "voter", ([127, 0, 0, 1], 7).into(), epoch, [1; 32]);
         boot.restore(|slot| {
             directory.iter().find(|(other, _)| *other == slot).map(|(_, bytes)| bytes.clone())
         });
