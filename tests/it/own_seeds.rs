@@ -4,9 +4,9 @@ use core::net::SocketAddr;
 
 use bruit_core::{Boot, Command, Config, Node, NodeId, Notice, SyncWait, Time};
 use bruit_sim::network::BRIDGE;
-use bruit_sim::{Check, Cluster, Happening, Index, Join, Op, Sim, Spawn, Violation};
+use bruit_sim::{Check, Cluster, Happening, Index, Join, Link, NetworkConfig, Op, Sim, Spawn, Violation};
 
-use crate::support::{Checked, secs};
+use crate::support::{Checked, link, secs};
 
 /// The member that advertises the address of its container bridge.
 const WORKER: NodeId = NodeId(4);
@@ -71,6 +71,20 @@ fn no_member_takes_the_address_of_a_joiner_that_advertises_the_bridge() -> Check
         sim.run_for(secs(30))?;
         assert_eq!([0, 1, 2].map(|index| node(&sim, index).addr()), [1, 2, 3].map(host));
     }
+    Ok(())
+}
+
+#[test]
+fn repeated_own_join_does_not_make_a_member_advertise_the_bridge() -> Checked {
+    let mut sim = simulation(1);
+    sim.set_network(NetworkConfig::uniform(Link { duplicate_ppm: 1_000_000, ..link() }))?;
+    start(&mut sim, &[BRIDGE, host(1), host(2)])?;
+    sim.run_for(secs(5))?;
+    assert_ne!(node(&sim, 0).addr(), BRIDGE);
+
+    start(&mut sim, &[host(1)])?;
+    sim.run_for(secs(10))?;
+    assert_eq!(node(&sim, 0).addr(), host(1));
     Ok(())
 }
 

@@ -93,7 +93,7 @@ exemptions! {
         /// A roster was forced while an earlier release ran, and no registers have been stored yet (rule I7).
         OldReleaseForce: "a forced roster can need a recovery of the registers although none was ever written",
         /// A member has stored the registers of a cluster that was created separately.
-        OtherGeneration: "replaces no copy until an operator chooses it",
+        OtherGeneration: "keeps both until an operator chooses one",
         /// An operator has removed a voter with the command that does not wait for evidence.
         UncheckedRemoval: "`Command::ChangeRoster` does not [wait for responses]",
     }

@@ -86,6 +86,16 @@ impl Membership {
         true
     }
 
+    /// Returns whether this process's own JoinEcho, which has arrived from `from`, may show a wrong address.
+    pub(in crate::membership::swim) fn misleads(&self, seen: SocketAddr, from: SocketAddr) -> bool {
+        // The echo was then meant for a joiner that advertises an address which every host has.
+        let is_about_other_source = seen.ip() != from.ip();
+
+        // A repeated Join to an own seed gets an echo, but that seed may be the address of a container bridge.
+        let is_from_own_seed = !from.ip().is_loopback() && self.join_targets.own.addrs.contains(&from);
+        is_about_other_source || is_from_own_seed && self.members.local.addr.ip().is_unspecified()
+    }
+
     /// Advertises the first own seed, if no other member will tell this node its address. Drivers put the
     /// address of the default route first.
     fn adopt_own_seed_if_alone(&mut self, cx: &mut Ctx<'_>) {
