@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use bruit_core::{Boot, Command, Config, Node, NodeId, Notice, SyncWait, Time};
+use bruit_core::{Boot, Command, Config, Discovery, Node, NodeId, Notice, SyncWait, Time};
 use bruit_sim::network::BRIDGE;
 use bruit_sim::{Check, Cluster, Happening, Index, Join, Link, NetworkConfig, Op, Sim, Spawn, Violation};
 
@@ -85,6 +85,28 @@ fn repeated_own_join_does_not_make_a_member_advertise_the_bridge() -> Checked {
     start(&mut sim, &[host(1)])?;
     sim.run_for(secs(10))?;
     assert_eq!(node(&sim, 0).addr(), host(1));
+    Ok(())
+}
+
+#[test]
+fn member_whose_own_name_resolves_first_waits_for_the_others() -> Checked {
+    for (others, expected) in [(vec![host(1)], host(2)), (vec![], BRIDGE)] {
+        let mut sim = simulation(1);
+        start(&mut sim, &[host(1)])?;
+        start(&mut sim, &[])?;
+        let report = |sim: &mut Sim<Node>, report| sim.command(Index(1), Command::Discovery(report));
+
+        let own = vec![BRIDGE, host(2)];
+        report(&mut sim, Discovery::Started)?;
+        report(&mut sim, Discovery::Found(own.clone()))?;
+        sim.run_for(secs(1))?;
+        assert!(node(&sim, 1).addr().ip().is_unspecified());
+
+        report(&mut sim, Discovery::Found([own, others].concat()))?;
+        report(&mut sim, Discovery::Complete)?;
+        sim.run_for(secs(1))?;
+        assert_eq!(node(&sim, 1).addr(), expected);
+    }
     Ok(())
 }
 

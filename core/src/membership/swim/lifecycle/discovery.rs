@@ -56,6 +56,11 @@ impl Lookups {
     pub(in crate::membership::swim) fn is_resolving(&self) -> bool {
         self.state == Lookup::Resolving
     }
+
+    /// Returns whether a source may still report addresses that are missing from the seeds.
+    pub(super) const fn is_incomplete(&self) -> bool {
+        matches!(self.state, Lookup::Resolving | Lookup::Failed)
+    }
 }
 
 impl Membership {
@@ -82,6 +87,8 @@ impl Membership {
         if before != state {
             self.expect_members(expects_for, cx);
         }
+        self.adopt_own_seed_if_alone(cx);
+
         if before == Lookup::Resolving && self.members.phase == Phase::Waiting {
             if let Some(waiting) = &mut self.id_claim.waiting {
                 waiting.on_resolved(cx.now);

@@ -98,9 +98,11 @@ impl Membership {
 
     /// Advertises the first own seed, if no other member will tell this node its address. Drivers put the
     /// address of the default route first.
-    fn adopt_own_seed_if_alone(&mut self, cx: &mut Ctx<'_>) {
+    pub(super) fn adopt_own_seed_if_alone(&mut self, cx: &mut Ctx<'_>) {
         let local = self.members.local.addr;
-        if !local.ip().is_unspecified() || !self.join_targets.has_no_target_except(local) {
+        // Names resolve one at a time, and this host's name is often the first.
+        let is_alone = self.join_targets.has_no_target_except(local) && !self.discovery.is_incomplete();
+        if !local.ip().is_unspecified() || !is_alone {
             return;
         }
 
