@@ -125,6 +125,22 @@ fn member_that_moves_to_a_seed_advertises_it() -> Checked {
 }
 
 #[test]
+fn member_that_moves_to_a_seed_which_others_still_try_advertises_it() -> Checked {
+    for seed in 0..10 {
+        let mut sim = simulation(seed);
+        for _ in 0..3 {
+            start(&mut sim, &[1, 2, 3, 4].map(host))?;
+        }
+        sim.run_for(secs(8))?;
+
+        sim.apply(Op::Slip { node: Index(1) })?;
+        sim.run_for(secs(20))?;
+        assert_eq!(node(&sim, 1).addr(), host(4), "seed {seed}");
+    }
+    Ok(())
+}
+
+#[test]
 fn former_address_is_a_silent_seed_again() -> Checked {
     let mut sim = simulation(1);
     start(&mut sim, &[host(1)])?;
