@@ -71,7 +71,7 @@ pub(crate) fn listen(agent: &mut Agent<'_>, json: bool) -> Result<(), Failure> {
 
 /// Exits the process once its pipe or its terminal is closed. A quiet cluster causes no write that would show
 /// that.
-fn exit_on_closed_output() -> Result<(), Failure> {
+pub(super) fn exit_on_closed_output() -> Result<(), Failure> {
     let exit_when_closed = || {
         // Without requested events, only a hang-up or an error ends the wait.
         let out = stdout();
@@ -82,6 +82,7 @@ fn exit_on_closed_output() -> Result<(), Failure> {
             .revents()
             .is_some_and(|events| events.intersects(PollFlags::POLLERR | PollFlags::POLLHUP))
         {
+            command::kill_all();
             process::exit(0);
         }
     };

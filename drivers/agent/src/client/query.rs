@@ -13,7 +13,7 @@ use crate::base::failure::Failure;
 use crate::base::label::quoted;
 use crate::cli::{AnswerArgs, QueryArgs};
 use crate::client::connection::{Agent, RESPONSE_TIMEOUT, connect};
-use crate::client::follow::{exit_on_signals, payload, show};
+use crate::client::follow::{exit_on_closed_output, exit_on_signals, payload, show};
 use crate::protocol::queries::{IncomingQueryView, QueryView, ReplyView, ResponseView, failed};
 use crate::protocol::refusal::Unsupported;
 use crate::protocol::{Reply, Request};
@@ -81,6 +81,7 @@ pub(crate) fn answer(args: &AnswerArgs, control: Option<PathBuf>, json: bool) ->
     let stream = connect(control.clone())?;
     let mut agent = Agent::send(&stream, &Request::Queries { name: args.name.clone() })?;
     exit_on_signals()?;
+    exit_on_closed_output()?;
 
     loop {
         let reply = agent.reply(None).map_err(|failure| explain_unsupported(failure, "queries"))?;
