@@ -58,8 +58,8 @@ pub(crate) fn add_many_requests(plan: &mut Plan) {
     }
 }
 
-/// Adds about half of these faults of a deployment. The cluster grows to at most `nodes_max` members, because
-/// a test may rely on that bound.
+/// Adds about half of these faults of a deployment, and a late join if the cluster has room. It grows to at
+/// most `nodes_max` members, because a test may rely on that bound.
 pub(crate) fn add_deployment_faults(plan: &mut Plan, kinds: &[Kind], nodes_max: u32, has_requests: bool) {
     let mut builder = PlanBuilder {
         random: Random::of(plan.seed, Purpose::Requests, 8),
@@ -70,8 +70,9 @@ pub(crate) fn add_deployment_faults(plan: &mut Plan, kinds: &[Kind], nodes_max: 
         reserved: Vec::new(),
     };
     let room = nodes_max.saturating_sub(plan.nodes);
-    for kind in kinds.iter().filter(|kind| **kind != Kind::LateJoins || room > 0) {
-        if builder.random.chance(500_000) {
+    for kind in kinds {
+        let is_chosen = if *kind == Kind::LateJoins { room > 0 } else { builder.random.chance(500_000) };
+        if is_chosen {
             builder.add_application_acts(*kind);
             plan.kinds.push(*kind);
         }
@@ -85,7 +86,9 @@ pub(crate) fn add_deployment_faults(plan: &mut Plan, kinds: &[Kind], nodes_max: 
 
     // A plan has at most one late join, so its first process follows the initial members.
     let joined_at = builder.acts.iter().find(|act| matches!(act.op, Op::Spawn { .. })).map(|act| act.at);
-    if let Some(joined_at) = joined_at.filter(|_| has_requests) {
+    // An early request can fill the replica, and so hide what the member does on its own.
+    let gets_requests = has_requests && builder.random.chance(500_000);
+    if let Some(joined_at) = joined_at.filter(|_| gets_requests) {
         for (delay, number) in NEWCOMER_TIMES.into_iter().zip(FIRST_NEWCOMER_REQUEST..) {
             let at = (joined_at + delay).min(plan.safety);
             builder.acts.push(Act { at, op: Op::Request { node: Index(plan.nodes), number } });
