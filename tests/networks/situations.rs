@@ -15,6 +15,7 @@ mod outcome;
 mod service;
 mod situation;
 mod symptom;
+mod waste;
 mod worker;
 
 use core::num::NonZeroUsize;

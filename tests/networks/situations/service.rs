@@ -13,6 +13,7 @@ use super::load::LoadKind;
 use super::meter::{Measurement, Meter, Traffic};
 use super::situation::{Situation, Stream};
 use super::symptom::{Subject, Symptom, describe};
+use super::waste::Totals;
 use crate::census::Census;
 use crate::cluster::{Cluster, Output, addr, id};
 use crate::random::Random;
@@ -49,6 +50,8 @@ pub(super) struct Service<'a> {
     pub(super) meter: Meter,
     samples: Samples,
     random: Random,
+    /// The counters at the time of the last trace.
+    traced_totals: Totals,
 }
 
 impl<'a> Service<'a> {
@@ -80,6 +83,7 @@ impl<'a> Service<'a> {
             meter: Meter::new(situation.members()),
             samples: Samples::default(),
             random: Stream::Applications.of(seed),
+            traced_totals: Totals::default(),
         }
     }
 
@@ -340,5 +344,9 @@ impl<'a> Service<'a> {
         let notes = core::mem::take(&mut self.meter.notes);
         self.trace(format_args!("{line}  {notes:?}  {}", describe(&self.find_stalls())));
         self.trace(format_args!("    {}", census.summarise(TRACE_INTERVAL.into())));
+
+        let earlier = core::mem::replace(&mut self.traced_totals, Totals::of(&self.cluster));
+        let waste = self.traced_totals.describe_since(&earlier, TRACE_INTERVAL.into());
+        self.trace(format_args!("    {waste}"));
     }
 }
