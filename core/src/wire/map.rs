@@ -100,6 +100,23 @@ impl Position {
     /// The value of `from` that requests the withheld entries of a map (rule E17). `floor` is then the number
     /// of the last entry received. No map has this version, so earlier releases ignore the request.
     pub(crate) const WITHHELD: u64 = u64::MAX;
+    /// The value of `from` that limits the preceding request (rule D3). `floor` is then the last version that
+    /// its sender needs. Earlier releases ignore it too.
+    const GAP_END: u64 = u64::MAX - 1;
+
+    /// Returns the position that follows this one, so that the response ends at `version`.
+    pub(crate) const fn with_gap_end(self, version: u64) -> Self {
+        Self { floor: version, from: Self::GAP_END, ..self }
+    }
+
+    pub(crate) const fn is_gap_end(self) -> bool {
+        self.from == Self::GAP_END
+    }
+
+    /// Returns the version at which the response to `request` may end, if this position states one.
+    pub(crate) fn gap_end_of(self, request: Self) -> Option<u64> {
+        (self == request.with_gap_end(self.floor) && self.floor > request.from).then_some(self.floor)
+    }
 
     /// Appends the encoded position to `out`.
     pub fn put(&self, out: &mut Vec<u8>) {

@@ -12,6 +12,8 @@ use crate::base::time::Time;
 
 /// The memory that a segment takes in addition to its bytes.
 const OVERHEAD_BYTES: usize = 96;
+/// A shorter run of segments is pulled again, which costs less than a round trip for the next gap.
+const SPARED_RUN_BYTES_MIN: usize = 4 << 10;
 
 /// An encoded segment, and the time from which its TTLs count.
 type ReceivedSegment = (Box<[u8]>, Time);
@@ -31,6 +33,26 @@ impl Buffer {
     /// Returns when the segment after the first gap was received, or `None` if there is no gap.
     pub(super) fn gap_found_at(&self) -> Option<Time> {
         self.segments.first_key_value().map(|(_, (_, received_at))| *received_at)
+    }
+
+    /// Returns the version at which a pull can stop, because a long unbroken run of segments follows it.
+    pub(super) fn gap_end(&self, epoch: u64) -> Option<u64> {
+        let mut run = 0..0;
+        let mut run_bytes = 0;
+
+        for (&(_, from, to), (bytes, _)) in self.segments.range((epoch, 0, 0)..=(epoch, u64::MAX, u64::MAX)) {
+            if from > run.end {
+                run.start = from;
+                run_bytes = 0;
+            }
+            run.end = run.end.max(to);
+            run_bytes += bytes.len();
+
+            if run_bytes >= SPARED_RUN_BYTES_MIN {
+                return Some(run.start);
+            }
+        }
+        None
     }
 
     pub(super) fn insert(&mut self, epoch: u64, (from, to): (u64, u64), bytes: &[u8], received_at: Time) {
@@ -73,6 +95,17 @@ mod tests {
             buffer.insert(epoch, (from.into(), u64::from(from) + 1), &[from], Time::ZERO);
         }
         buffer
+    }
+
+    // Rule D3.
+    #[test]
+    fn pull_ends_before_the_first_long_run() {
+        let mut buffer = Buffer::default();
+        for (from, gap_end) in [(3, None), (7, None), (8, Some(7)), (4, Some(3))] {
+            buffer.insert(1, (from, from + 1), &[0; SPARED_RUN_BYTES_MIN / 2], Time::ZERO);
+            assert_eq!(buffer.gap_end(1), gap_end);
+        }
+        assert_eq!(buffer.gap_end(2), None);
     }
 
     // Rule D3.

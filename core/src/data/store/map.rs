@@ -223,12 +223,19 @@ impl Map {
     /// Encodes the changes after version `from` as a segment of about `limit` bytes. A version is never
     /// split.
     pub(super) fn encode_segment(&self, from: u64, limit: usize, now: Time) -> Vec<u8> {
+        self.encode_range(from, self.version, limit, now)
+    }
+
+    /// Like [`encode_segment`](Self::encode_segment), but ends at version `end` at the latest.
+    pub(super) fn encode_range(&self, from: u64, end: u64, limit: usize, now: Time) -> Vec<u8> {
+        let end = end.min(self.version);
         let mut writer = SegmentWriter::new(from);
 
         // `complete` marks the end of the last fully encoded version: its byte offset and its version number.
         let mut to = from;
         let mut complete = None;
-        for (version, key) in self.order.range((from + 1, "".into())..) {
+        let changes = self.order.range((from + 1, "".into())..);
+        for (version, key) in changes.take_while(|(version, _)| *version <= end) {
             let Some(entry) = self.entries.get(key) else { continue };
             if *version != to && to > from {
                 complete = Some((writer.len(), to));
@@ -243,7 +250,7 @@ impl Map {
                 return writer.finish(self.floor, to, self.version);
             }
         }
-        writer.finish(self.floor, self.version, self.version)
+        writer.finish(self.floor, end, self.version)
     }
 
     /// Copies the changes after version `from`, unless they take more than `bytes_max`.
