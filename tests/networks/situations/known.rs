@@ -2,12 +2,13 @@
 //!
 //! A seed may join this list only with its diagnosis. Add one situation of each kind to `saved.jsonl` too.
 
-/// Each cause with its seeds.
-const KNOWN_FAILURES: &[(&str, &[u64])] = &[(
-    // A backlog causes repairs, whose copies take the capacity that the steady load leaves.
-    "a steady load fills more than half of a member's link",
-    &[406, 16_300_315, 16_300_441, 16_300_513, 16_300_867, 16_301_191],
-)];
+/// Each cause with its seeds. In all of them, the steady load fills more than half of a link.
+const KNOWN_FAILURES: &[(&str, &[u64])] = &[
+    ("repeated copies and drops take the rest of the origin's uplink", &[406]),
+    // A map whose pushes pause for `broadcast.quiet_after` is pulled, although those versions are on their way.
+    ("pulls of delayed map versions take the rest of a link", &[16_301_191]),
+    ("the steady load alone fills a member's uplink", &[16_300_441]),
+];
 
 pub(super) fn cause_of(seed: u64) -> Option<&'static str> {
     KNOWN_FAILURES.iter().find(|(_, seeds)| seeds.contains(&seed)).map(|(cause, _)| *cause)
