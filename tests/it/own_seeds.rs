@@ -126,7 +126,7 @@ fn member_that_moves_to_a_seed_advertises_it() -> Checked {
 
 #[test]
 fn member_that_moves_to_a_seed_which_others_still_try_advertises_it() -> Checked {
-    for seed in 0..10 {
+    for seed in 0..20 {
         let mut sim = simulation(seed);
         for _ in 0..3 {
             start(&mut sim, &[1, 2, 3, 4].map(host))?;

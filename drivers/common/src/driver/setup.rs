@@ -47,8 +47,13 @@ impl Driver {
 
     /// Records that the first lookup has completed.
     pub fn peers_are_found(&mut self, out: &mut Outbox) {
-        self.report(Discovery::Complete, out);
+        self.end_first_lookup(true, out);
+    }
+
+    /// Like [`peers_are_found`](Self::peers_are_found), but a source may have failed to answer.
+    pub(crate) fn end_first_lookup(&mut self, have_answered: bool, out: &mut Outbox) {
         self.lookup = Lookup::Idle;
+        self.set_answered(have_answered, out);
     }
 
     /// Sets whether all peer sources have produced a result. Until they have, the node cannot know whether it

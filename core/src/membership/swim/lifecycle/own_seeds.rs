@@ -14,6 +14,7 @@ use crate::base::backoff::Backoff;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::membership::swim::Membership;
+use crate::membership::swim::paths::OBSERVERS_REQUIRED;
 use crate::transport::context::Ctx;
 use crate::wire::Record;
 
@@ -28,9 +29,8 @@ pub(in crate::membership::swim) struct OwnSeeds {
     advertised: SocketAddr,
     next_test: Time,
     test_delay: Duration,
-    /// The member whose observation has caused the latest test, and the tested seed. It reports that only
-    /// once.
-    observation: Option<(NodeId, SocketAddr)>,
+    /// The latest members that have observed this node at an untested seed. Each reports that only once.
+    observations: Vec<(NodeId, SocketAddr)>,
 }
 
 impl OwnSeeds {
@@ -40,7 +40,7 @@ impl OwnSeeds {
             advertised: UNKNOWN_ADDR,
             next_test: Time::ZERO,
             test_delay: Duration::ZERO,
-            observation: None,
+            observations: Vec::new(),
         }
     }
 
@@ -73,13 +73,13 @@ impl Membership {
         let named = targets.loopback_seed_with(cookie, Record::trusted(&local.record()));
         let Some(seed) = named.or(is_new_source.then_some(from)) else { return false };
 
-        let observation = targets.own.observation.filter(|(_, seen)| *seen == seed);
+        let observations = core::mem::take(&mut self.join_targets.own.observations);
         let mut addrs = core::mem::take(&mut self.join_targets.own.addrs);
         addrs.retain(|addr| *addr != seed && self.join_targets.has(*addr));
         addrs.push(seed);
         self.join_targets.own = OwnSeeds { addrs, advertised: self.members.local.addr, ..OwnSeeds::new() };
 
-        if let Some((observer, seen)) = observation {
+        for (observer, seen) in observations.into_iter().filter(|(_, seen)| *seen == seed) {
             self.on_observed_addr(observer, seen, cx);
         }
         self.adopt_own_seed_if_alone(cx);
@@ -122,7 +122,9 @@ impl Membership {
         cx: &mut Ctx<'_>,
     ) {
         let own = &mut self.join_targets.own;
-        own.observation = Some((observer, seed));
+        own.observations.retain(|(id, _)| *id != observer);
+        own.observations.insert(0, (observer, seed));
+        own.observations.truncate(OBSERVERS_REQUIRED);
 
         if cx.now >= own.next_test && seed.port() == self.members.local.addr.port() {
             own.test_delay = TEST_BACKOFF.after(own.test_delay);

@@ -145,7 +145,7 @@ impl<W: WakeUp> Shared<W> {
     /// Reports that the initial lookup has completed, unless some names are still unresolved.
     fn finish_lookup(&self, driver: &mut Driver, out: &mut Outbox) {
         if self.with_resolver(Sources::are_looked_up) == Some(true) {
-            driver.peers_are_found(out);
+            driver.end_first_lookup(self.with_resolver(Sources::have_answered) != Some(false), out);
             self.report_discovery_state(driver, out);
         }
     }
