@@ -11,6 +11,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{Evidence, Quorum, Roster, RosterChange, Timer, View, Voters};
+use crate::api::boot::Phase;
 use crate::api::command::Answer;
 use crate::api::config::{Config, ElectionMode};
 use crate::api::error::Rejected;
@@ -119,8 +120,9 @@ pub(super) struct Bootstrap {
     ids: Vec<NodeId>,
     roster: Roster,
     role: Role,
-    /// The version of the view when the creator was last determined, and whether this node had joined.
-    inputs: Option<(u64, bool)>,
+    /// The version of the view when the creator was last determined, the phase, and whether this node had
+    /// joined.
+    inputs: Option<(u64, Phase, bool)>,
     /// The voters that this process has pinged, and whether each has answered. Gossip can repeat a record from
     /// before a voter had a roster, but an ack reveals its current incarnation.
     pinged: BTreeMap<NodeId, bool>,
@@ -165,7 +167,7 @@ impl Quorum {
             return self.deadlines.cancel(Timer::FirstRoster);
         };
 
-        let inputs = Some((peers.version(), peers.has_joined_or_is_alone()));
+        let inputs = Some((peers.version(), peers.phase(), peers.has_joined_or_is_alone()));
         if core::mem::replace(&mut bootstrap.inputs, inputs) != inputs {
             let role = self.role(&bootstrap, peers, cx.now);
             if core::mem::replace(&mut bootstrap.role, role) != role {
@@ -255,6 +257,12 @@ impl Quorum {
     }
 
     fn role(&self, bootstrap: &Bootstrap, peers: Peers<'_>, now: Time) -> Role {
+        // While another process holds this node's name, this node sees no members, and would take their cluster
+        // for a new one.
+        if peers.phase() == Phase::Waiting {
+            return Role::Passive;
+        }
+
         let voters = &bootstrap.ids;
         let may_take_over = match self.creator(voters, peers) {
             Creator::Me => return Role::First,

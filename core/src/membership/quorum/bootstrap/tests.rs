@@ -10,7 +10,7 @@ use crate::api::command::Command;
 use crate::api::config::{Config, ElectionMode};
 use crate::base::id::{NodeId, Slot};
 use crate::membership::quorum::{RosterChange, Voters};
-use crate::tests::lan::{Lan, boot};
+use crate::tests::lan::{Lan, addr, boot};
 
 /// `quorum.timeout`, in milliseconds.
 const TIMEOUT: u64 = 12_000;
@@ -164,4 +164,18 @@ fn one_leader_is_elected_when_voters_create_the_first_roster_concurrently() {
 
     assert!(lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::LeftAside { .. })));
     assert_one_generation_with_a_leader(&lan);
+}
+
+#[test]
+fn sole_voter_creates_no_roster_while_another_process_holds_its_name() {
+    let mut lan = cluster(&[&[1], &[1]]);
+    lan.run(5_000);
+    lan.notices.clear();
+
+    lan.start_with_seeds(3, Boot { addr: addr(3), ..boot(1, 2) }, &config(), &[2]);
+    lan.command(3, Command::NameVoters(named_voters(&[1])));
+    lan.run(5_000);
+
+    assert!(lan.notices.iter().any(|(id, notice)| *id == 3 && matches!(notice, Notice::NameHeld { .. })));
+    assert_eq!(creator(&lan), None);
 }
