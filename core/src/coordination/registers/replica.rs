@@ -466,7 +466,12 @@ impl Replica {
         self.apply_buffered(env.limits);
         let has_advanced = self.status().current_stamp() > before;
         self.has_caught_up |= has_advanced;
-        self.acknowledge(latest, env);
+
+        // The rest of a large round may still be on its way. With the round's ticket, a response that lacks it
+        // would report a failed download.
+        let is_partial = has_advanced && self.status().current_stamp() < latest.head;
+        let ticket = latest.ticket.saturating_sub(is_partial.into());
+        self.acknowledge(LatestAccept { ticket, ..latest }, env);
 
         // The round may have ended meanwhile, so that no further datagram would reveal its later gaps.
         if has_advanced && !self.early_entries.is_empty() {

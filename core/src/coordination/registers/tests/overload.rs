@@ -254,6 +254,13 @@ fn replica_downloads_only_the_gaps_of_a_round() {
             replica.download.as_mut().expect("a download runs").on_message(&opened, env);
             replica.catch_up(env);
         });
+
+        // Only a complete round is acknowledged with its ticket (rule I13).
+        let ticket = out.messages.iter().find_map(|(_, message, _)| {
+            if let Message::Ack(ack) = message { Some(ack.ticket) } else { None }
+        });
+        assert_eq!(ticket, Some(u64::from(replica.download.is_none())));
+
         if replica.download.is_some() {
             open = last_transfer(out);
         }
