@@ -18,7 +18,7 @@ const CORE_LAYERS: [(&str, &[&str]); 9] = [
     ("api", &["status", "error", "config", REST, "state_file"]),
     ("transport", &["link", "congestion", "context", "reconcile"]),
     ("membership", &["swim", "quorum", "placement"]),
-    ("data", &["startup", "broadcast", "source_trials", "query", "store", "kv"]),
+    ("data", &["startup", "source_trials", "broadcast", "query", "store", "kv"]),
     ("coordination", &["election", "locks", "shards", "requests", "registers", "explain", "admin"]),
     ("node", &["subsystems", REST]),
     ("app", &[REST]),

@@ -1,4 +1,4 @@
-//! Finds a source whose repairs are slower than the stream that they must catch up with (rule C7).
+//! Finds a source whose repairs are much slower than the stream that they must catch up with (rule C7).
 
 use core::time::Duration;
 
@@ -11,12 +11,27 @@ use crate::data::source_trials::SourceTrials;
 /// A source has this many response timeouts to open its congestion window and reduce the backlog.
 const TIMEOUTS_PER_REVIEW: u32 = 8;
 
+/// The sequence numbers of the first missing message and of the latest one.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Backlog {
+    pub(super) first: u64,
+    pub(super) top: u64,
+}
+
+impl Backlog {
+    /// Whether the repair has advanced less than half as far as the stream. A smaller deficit is usually due
+    /// to the round trip or to this node's link, and another source would only begin with a small window.
+    const fn has_outgrown(self, earlier: Self) -> bool {
+        self.first.saturating_sub(earlier.first) < self.top.saturating_sub(earlier.top) / 2
+    }
+}
+
 /// The start of a period in which one member has got all requests.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Period {
     source: NodeId,
     since: Time,
-    backlog: u64,
+    backlog: Backlog,
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -27,8 +42,7 @@ pub(super) struct Pace {
 
 impl Pace {
     /// Records that `source` would get the next request, and returns whether another member should get it.
-    /// `backlog` counts the messages from the first missing one to the latest.
-    pub(super) fn review(&mut self, source: NodeId, backlog: u64, timeout: Duration, now: Time) -> bool {
+    pub(super) fn review(&mut self, source: NodeId, backlog: Backlog, timeout: Duration, now: Time) -> bool {
         let length = timeout * TIMEOUTS_PER_REVIEW;
         let current = self.period.filter(|period| period.source == source);
         if current.is_some_and(|period| now.since(period.since) < length) {
@@ -36,7 +50,8 @@ impl Pace {
         }
 
         self.period = Some(Period { source, since: now, backlog });
-        current.is_some_and(|period| backlog > period.backlog) && self.trials.try_start(length, now)
+        current.is_some_and(|period| backlog.has_outgrown(period.backlog))
+            && self.trials.try_start(length, now)
     }
 }
 
@@ -44,17 +59,19 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// Returns the seconds at which one source is replaced, if a review takes two seconds.
-    fn replacements(backlog_at: fn(u64) -> u64) -> alloc::vec::Vec<u64> {
+    /// Returns the seconds at which a source is replaced, beside a stream of 100 messages a second. A review
+    /// takes two seconds.
+    fn replacements(repairs_per_second: u64) -> alloc::vec::Vec<u64> {
         let mut pace = Pace::default();
         let timeout = Duration::from_secs(2) / TIMEOUTS_PER_REVIEW;
-        (0..20).filter(|at| pace.review(NodeId(1), backlog_at(*at), timeout, Time::from_secs(*at))).collect()
+        let backlog = |at| Backlog { first: at * repairs_per_second, top: 1_000 + at * 100 };
+        (0..20).filter(|at| pace.review(NodeId(1), backlog(*at), timeout, Time::from_secs(*at))).collect()
     }
 
     // Rule C7.
     #[test]
-    fn source_is_replaced_with_a_backoff_while_the_backlog_grows() {
-        assert_eq!(replacements(|at| 100 + at), [2, 4, 8, 16]);
-        assert_eq!(replacements(|at| 100 - at), [0; 0]);
+    fn source_is_replaced_with_a_backoff_while_it_is_less_than_half_as_fast_as_the_stream() {
+        assert_eq!(replacements(40), [2, 4, 8, 16]);
+        assert_eq!(replacements(60), [0; 0]);
     }
 }

@@ -20,6 +20,7 @@ impl RequestSchedule {
             *self = Self {
                 overflow: Overflow::Recovering(None),
                 sources: self.sources.clone(),
+                pace: self.pace,
                 ..Self::default()
             };
         }
