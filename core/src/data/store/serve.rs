@@ -49,7 +49,7 @@ impl Store {
             return None;
         }
         if owner == self.me
-            && !self.local.admit_pull(from, has_delegates(&cx.config.broadcast, peers), cx.now)
+            && !self.local.admit_pull(from, has_delegates(owner, &cx.config.broadcast, peers), cx.now)
         {
             return None;
         }

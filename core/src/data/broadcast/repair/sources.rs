@@ -73,7 +73,7 @@ impl Sources {
         bcx: &mut BroadcastCtx<'_, '_>,
     ) -> Option<NodeId> {
         let is_relayed = matches!(bcx.settings().first, FirstPhase::Relay { .. });
-        self.has_delegates = is_relayed && has_delegates(bcx.settings(), bcx.peers);
+        self.has_delegates = is_relayed && has_delegates(self.origin, bcx.settings(), bcx.peers);
 
         let is_origins_turn = self.has_delegates && attempts == ATTEMPTS_WITHOUT_ORIGIN;
         let origin = self.members.iter().position(|id| is_origins_turn && *id == self.origin);
