@@ -44,3 +44,21 @@ fn distant_delegate_is_not_taken_for_a_slow_one() {
     let copies = lan.kinds[&Kind::Publish];
     assert!(copies <= 20 * 39 * 11 / 10, "{copies} copies and offers of 20 messages to 39 members");
 }
+
+// Rule C7.
+#[test]
+fn only_a_shared_zone_other_than_the_origins_has_a_delegate() {
+    let mut config = config(BroadcastConfig::relay());
+    config.broadcast.prefer_zone = true;
+    let mut lan = Lan::with(0, &config);
+    for (id, zone) in (1..).zip(["centre", "centre", "north", "south"]) {
+        lan.start(Boot { zone: zone.into(), ..boot(id, 1) }, &config);
+    }
+    lan.run(3_000);
+
+    for node in lan.nodes.values() {
+        let peers = node.subsystems().membership.peers();
+        let delegates = [1, 3].map(|origin| has_delegates(NodeId(origin), &config.broadcast, peers));
+        assert_eq!(delegates, [false, true]);
+    }
+}
