@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::api::boot::Boot;
+use crate::data::broadcast::has_delegates;
 
 // Rule C10.
 #[test]
