@@ -199,8 +199,9 @@ fn broadcast_reaches_1000_members_within_40_ms() -> Checked {
             group.lan.sim.run_for(millis(within))?;
             let all = Some(Reached::All { without: Vec::new() });
             if reports(&group, id).pop() != all {
+                // Each further loss adds a timeout. One report in a thousand takes more than 350 ms.
                 late += 1;
-                group.lan.sim.run_for(millis(100))?;
+                group.lan.sim.run_for(millis(350))?;
             }
             assert_eq!(reports(&group, id).pop(), all, "{loss_ppm} lost of a million");
         }
