@@ -124,7 +124,9 @@ fn busy_member_gets_enlarged_rounds_and_more_capacity() {
 #[test]
 #[ignore = "long"]
 fn busy_member_repeats_its_lost_requests() {
-    let mut writers = Writers::new(&[4], 1_500, 500, Duration::from_secs(3));
+    // These tasks keep the send queue busy. With many more, some requests would wait on the member for most
+    // of their time, and leave none for a repetition.
+    let mut writers = Writers::new(&[4], 500, 500, Duration::from_secs(3));
     writers.cluster.lan.limit_uplink(4, 1_000_000);
     writers.run(3_000);
 
