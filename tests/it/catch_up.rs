@@ -1,6 +1,6 @@
 //! A fixed sample of the generated networks on which members must catch up at real sizes (`tests/networks`).
 //!
-//! Each test fails with a mutant of `tests/mutants/src/catch_up.rs`.
+//! Most tests fail with a mutant of `tests/mutants/src/catch_up.rs`.
 
 use std::process::Command;
 
@@ -74,7 +74,7 @@ fn joiner_fetches_the_keys_quickly_under_writes() {
 // Rule C17.
 #[test]
 #[ignore = "deep"]
-fn member_gets_missed_rewrites_although_it_sends_outdated_versions() {
+fn member_gets_missed_rewrites() {
     assert_catches_up("kv", &[44]);
 }
 

@@ -87,7 +87,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.is_postponed(cx.now) && !is_exempt",
             "self.is_postponed(cx.now) && (is_exempt || !is_exempt)",
         )],
-        by: By::Scenario("catch_up::member_gets_missed_rewrites_although_it_sends_outdated_versions"),
+        by: By::Unit("data::kv::tests::request_for_a_key_waits_for_a_backlog_but_not_for_arriving_entries"),
     },
     Mutant {
         name: "all-renewals-leave-in-one-burst",

@@ -12,20 +12,22 @@ use std::vec::Vec;
 use proptest::prelude::*;
 
 use super::entry::{Entry, State, TIMESTAMP_END};
-use super::table::{ExpiryResult, MergeResult, Table};
+use super::postpone::Reason;
+use super::table::{ExpiryResult, MergeResult, Table, id_of};
 use super::{Cursor, Resync};
 use crate::api::action::Notice;
 use crate::api::command::{Answer, Command, Expect, Write};
 use crate::api::config::Config;
 use crate::api::error::{Field, Rejected};
 use crate::api::event::Event;
-use crate::base::id::{Slot, Version};
+use crate::base::id::{NodeId, Slot, Version};
 use crate::base::key::Key;
 use crate::base::limits::KEY_BYTES_MAX;
 use crate::base::time::Time;
 use crate::node::readiness::Readiness;
-use crate::tests::lan::{Lan, boot};
-use crate::wire::{Kind, KvItem, KvState};
+use crate::tests::lan::{Lan, addr, boot, with_ctx};
+use crate::transport::reconcile::{KV, Peer};
+use crate::wire::{Kind, KvItem, KvState, Reconcile, Want};
 
 /// One second in nanoseconds, which is added to give a restarted member a higher epoch.
 const SECOND: u64 = 1_000_000_000;
@@ -115,6 +117,30 @@ fn anti_entropy_repairs_lost_write() {
     lan.nodes.get_mut(&1).expect("the node is running");
     lan.run(15_000);
     assert!(lan.all_have("k", Some("a")), "{:?}", lan.values("k"));
+}
+
+// Rule C17.
+#[test]
+fn request_for_a_key_waits_for_a_backlog_but_not_for_arriving_entries() {
+    let mut lan = lan(2);
+    lan.kv(1, [Write::put("k", "a")]);
+    lan.run(5_000);
+
+    let node = &lan.nodes[&1];
+    let requester = Peer { id: NodeId(2), addr: addr(2) };
+    let id = id_of(&Key::from("k")).0.to_le_bytes();
+    let want = Reconcile::Want(Want::of(KV, u32::MAX, &id));
+
+    let responses = |reason| {
+        let mut kv = node.subsystems().upper.get().kv.clone();
+        kv.postponement.update(Some(reason), lan.now);
+
+        let peers = node.subsystems().membership.peers();
+        let ((), stats) = with_ctx(lan.now, |cx| kv.on_reconcile(requester, &want, peers, cx));
+        stats.kv_served
+    };
+    assert_eq!(responses(Reason::Repair), 1);
+    assert_eq!(responses(Reason::Backlog), 0);
 }
 
 // Rule D9.
@@ -242,10 +268,10 @@ fn adding_a_peer_restarts_the_initial_sync_of_a_lone_member() {
 
     lan.kv(1, [Write::put("k", "custom")]);
     let default = || Command::Kv(Vec::from([Write::put("k", "default").expect(Expect::Nothing)]));
-    lan.command(3, Command::AddPeer(crate::tests::lan::addr(2)));
+    lan.command(3, Command::AddPeer(addr(2)));
     assert_eq!(lan.refused(3, default()), Rejected::Incomplete);
 
-    lan.command(3, Command::AddPeer(crate::tests::lan::addr(1)));
+    lan.command(3, Command::AddPeer(addr(1)));
     lan.run(10_000);
     assert!(lan.nodes[&3].kv().is_complete() && lan.all_have("k", Some("custom")), "{:?}", lan.values("k"));
 }
@@ -269,7 +295,7 @@ fn lone_member_contacted_just_before_timeout_still_syncs() {
         lan.kv(1, [Write::put("k", "custom")]);
         lan.start_with_seeds(3, boot(3, 1), &config(), &[]);
         lan.run(contact);
-        lan.command(1, Command::AddPeer(crate::tests::lan::addr(3)));
+        lan.command(1, Command::AddPeer(addr(3)));
         while !lan.nodes[&3].kv().is_complete() {
             lan.run(1);
         }
@@ -332,7 +358,7 @@ fn initial_sync_with_legacy_peers_waits_for_anti_entropy() {
             .expect("the configuration is valid")
             .without_recent_keys();
         lan.nodes.insert(id, node);
-        lan.command(id, Command::Join { seeds: Vec::from([crate::tests::lan::addr(1)]) });
+        lan.command(id, Command::Join { seeds: Vec::from([addr(1)]) });
     }
 
     lan.run(10_000);
@@ -536,7 +562,7 @@ fn writes_are_relayed_by_members_that_have_no_kv_store() {
             .expect("the configuration is valid")
             .without_kv();
         lan.nodes.insert(id, node);
-        lan.command(id, Command::Join { seeds: Vec::from([crate::tests::lan::addr(1)]) });
+        lan.command(id, Command::Join { seeds: Vec::from([addr(1)]) });
     }
     lan.start(boot(5, 1), &config());
     lan.run(10_000);

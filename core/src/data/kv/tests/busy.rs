@@ -112,7 +112,7 @@ fn member_of_an_older_release_does_not_prevent_the_handover_to_another() {
     let mut lan = lan(2);
     let old = crate::node::Node::new(boot(3, 1), config(), lan.now).expect("the configuration is valid");
     lan.nodes.insert(3, old.without_recent_keys());
-    lan.command(3, Command::Join { seeds: Vec::from([crate::tests::lan::addr(1)]) });
+    lan.command(3, Command::Join { seeds: Vec::from([addr(1)]) });
     lan.write_unreplicated(2, ["a", "b"]);
 
     lan.command(2, leave());
@@ -153,7 +153,7 @@ fn delayed_summary_does_not_confirm_a_handover_to_a_member_that_is_leaving() {
         lan.write_until(4, |_| false);
         delayed.extend(lan.in_flight.clone());
     }
-    delayed.retain(|_, (from, ..)| *from == crate::tests::lan::addr(1));
+    delayed.retain(|_, (from, ..)| *from == addr(1));
 
     lan.command(1, Command::Leave { within: Duration::from_secs(3) });
     lan.dropped_from.clear();

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::node::Node;
-use crate::tests::lan::addr;
 use crate::wire::Capability;
 
 /// Makes a node imitate a release.

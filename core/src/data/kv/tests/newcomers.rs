@@ -4,8 +4,6 @@ use core::net::SocketAddr;
 
 use super::*;
 use crate::api::readiness::SyncWait;
-use crate::base::id::NodeId;
-use crate::tests::lan::addr;
 
 /// Starts new members with all addresses as seeds, and returns whether one was ever ready without the key.
 fn is_ready_without_key(config: &Config, newcomers: u64, outage_millis: u64, loss_percent: usize) -> bool {
