@@ -55,6 +55,9 @@ class Agent:
 
     def stop(self) -> None:
         self.process.terminate()
+        self.wait_until_stopped()
+
+    def wait_until_stopped(self) -> None:
         assert self.process.wait(TIMEOUT) == 0, f"{self.name} did not stop gracefully"
 
     def kill(self) -> None:

@@ -47,8 +47,9 @@ def await_jobs(step: str, agents: list[Agent]) -> None:
 def stop_and_start_all(agents: list[Agent]) -> None:
     for agent in agents:
         agent.process.terminate()
+    # A second signal would interrupt the leave.
     for agent in agents:
-        agent.stop()
+        agent.wait_until_stopped()
     for agent in agents:
         agent.start(agent.binary)
 
