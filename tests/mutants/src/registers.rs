@@ -303,4 +303,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "coordination::registers::tests::overload::leader_with_a_thin_link_works_for_callers_that_still_wait",
         ),
     },
+    Mutant {
+        name: "slow-rounds-stay-enlarged",
+        checks: &["I5"],
+        patches: &[(
+            "core/src/coordination/registers/rounds.rs",
+            "self.short_until = env.now + env.request_timeout;",
+            "self.short_until = env.now;",
+        )],
+        by: By::Model(
+            "coordination::registers::tests::overload::rounds_stay_short_if_enlarged_ones_outlast_their_callers",
+        ),
+    },
 ];

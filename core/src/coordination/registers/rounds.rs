@@ -21,6 +21,8 @@ use crate::transport::congestion::INITIAL_WINDOW_BYTES;
 /// A path is idle for a round trip after each round. With only one window, it would be idle for half of the
 /// time.
 const WINDOWS_PER_ROUND: usize = 2;
+/// A path with this window takes a short round in one burst, which saves the time of the pacing.
+const BURST_WINDOW_MIN: usize = 2 * INITIAL_WINDOW_BYTES;
 /// The space for entries in one `Accept`. The largest write with its fence changes just fits.
 const ACCEPT_ENTRY_BYTES: usize = 1_000;
 /// The approximate overhead of a datagram with an `Accept`.
@@ -88,6 +90,10 @@ pub(super) struct Rounds {
     /// The entries that have not been sent yet, each with its encoded size.
     unsent: Vec<(Entry, usize)>,
     pub(super) unsent_bytes: usize,
+    /// Whether the latest round has exceeded the initial window.
+    pub(super) is_enlarged: bool,
+    /// Until this time, rounds are *short*: as quick as possible, instead of as large as possible.
+    short_until: Time,
     followers: BTreeMap<NodeId, Follower>,
     /// A member that gets no Prepare before this time.
     pub(super) postponed: Option<(NodeId, Time)>,
@@ -112,6 +118,12 @@ impl Rounds {
 
     pub(super) const fn start_round(&mut self) {
         self.ticket += 1;
+        self.is_enlarged = self.exceeds_initial_window();
+    }
+
+    const fn exceeds_initial_window(&self) -> bool {
+        // The last entry of a round may exceed its size.
+        self.unsent_bytes > INITIAL_WINDOW_BYTES + ACCEPT_ENTRY_BYTES
     }
 
     /// Includes a member in all further requests.
@@ -277,6 +289,14 @@ impl Rounds {
         !has_late_process
     }
 
+    /// Keeps the rounds short for a request timeout, because an enlarged one was too slow for its callers.
+    ///
+    /// A large round can overflow the leader's uplink, and its repair takes several round trips. The requests
+    /// of that time would fill an even larger round.
+    pub(super) fn shorten(&mut self, env: &Env<'_>) {
+        self.short_until = env.now + env.request_timeout;
+    }
+
     /// Returns the bytes of entries that the next round may have.
     ///
     /// A round that fits the congestion windows of a majority takes about one round trip, even on a thin
@@ -284,7 +304,8 @@ impl Rounds {
     /// behind would stay behind.
     pub(super) fn next_round_bytes(&self, env: &Env<'_>) -> usize {
         let mut windows = Vec::new();
-        let mut room_of_all = env.limits.round_bytes_max;
+        let mut room_of_all =
+            if env.now < self.short_until { INITIAL_WINDOW_BYTES } else { env.limits.round_bytes_max };
 
         for (id, follower) in self.followers.iter().filter(|(id, _)| **id != env.me) {
             if env.reachable_boot(*id).is_some_and(|boot| !self.has_refused(*id, boot)) {
@@ -303,23 +324,13 @@ impl Rounds {
 
     /// Sends the current request to each live replica whose current process has not completed it.
     pub(super) fn transmit(&mut self, env: &mut Env<'_>) {
-        // The last entry of a round may exceed its size.
-        env.out.rounds_enlarged += u64::from(self.unsent_bytes > INITIAL_WINDOW_BYTES + ACCEPT_ENTRY_BYTES);
+        env.out.rounds_enlarged += u64::from(self.exceeds_initial_window());
 
         let is_large = self.unsent_bytes > env.limits.round_bytes_min;
         let bytes = core::mem::take(&mut self.unsent_bytes) + ACCEPT_OVERHEAD_BYTES;
         let accepts = self.pack_unsent();
         let ticket = self.ticket;
-        let without_entries = match self.head {
-            Some(head) => Message::Accept(Accept {
-                ticket,
-                head,
-                previous: head,
-                entries: Vec::new(),
-                table_id: self.table_id,
-            }),
-            None => Message::Prepare { ballot: self.ballot, ticket },
-        };
+        let without_entries = self.request_without_entries();
 
         self.postponed.take_if(|(_, until)| self.head.is_some() || env.poll_deadline(*until));
         for (id, boot) in self.awaited_processes(env) {
@@ -334,17 +345,19 @@ impl Rounds {
                 follower.lag = self.head.map(|head| Lag { since: env.now, goal: (head.index, env.now) });
             }
 
-            // The majority sets the pace, so a slower replica is skipped while its window is full.
-            // The congestion window does not measure small rounds, whose acks can fill a thin uplink.
             let path = env.path(id);
-            let backlog_max = INITIAL_WINDOW_BYTES.max(if is_large { path.window } else { 0 });
+            let is_paced = is_large && !(env.now < self.short_until && path.window >= BURST_WINDOW_MIN);
+
+            // The majority sets the pace, so a slower replica is skipped while its window is full.
+            // The congestion window measures only paced rounds. The acks of others can fill a thin uplink.
+            let backlog_max = INITIAL_WINDOW_BYTES.max(if is_paced { path.window } else { 0 });
             if follower.sent_ticket < ticket && follower.backlog_bytes() < backlog_max {
                 follower.sent_ticket = ticket;
                 follower.in_flight.push_back((ticket, bytes));
                 follower.retry.on_sent(env);
 
                 // A message that overtakes queued entries would make the replica download them.
-                let send = if is_large || path.is_sending { Env::send_paced } else { Env::send };
+                let send = if is_paced || path.is_sending { Env::send_paced } else { Env::send };
                 if accepts.is_empty() || id == env.me {
                     send(env, id, without_entries.clone());
                 } else {
@@ -357,6 +370,16 @@ impl Rounds {
             {
                 env.send_attempt_in_order(id, without_entries.clone(), attempt);
             }
+        }
+    }
+
+    const fn request_without_entries(&self) -> Message {
+        let Self { ticket, table_id, ballot, .. } = *self;
+        match self.head {
+            Some(head) => {
+                Message::Accept(Accept { ticket, head, previous: head, entries: Vec::new(), table_id })
+            }
+            None => Message::Prepare { ballot, ticket },
         }
     }
 

@@ -145,6 +145,11 @@ impl Sessions {
         self.queue.front().map(|queued| &queued.request)
     }
 
+    /// Returns whether the caller of a queued request will still wait at this time.
+    pub(super) fn is_any_awaited_at(&self, time: Time) -> bool {
+        self.queue.iter().any(|queued| queued.awaited_until > time)
+    }
+
     pub(super) fn pop_request(&mut self) -> Option<QueuedRequest> {
         self.queue.pop_front()
     }

@@ -265,6 +265,12 @@ impl Term {
         uploads: &mut Uploads,
         env: &mut Env<'_>,
     ) {
+        if self.rounds.is_enlarged
+            && !sessions.is_any_awaited_at(env.now + self.round_times[0] * ROUNDS_TO_FINISH)
+        {
+            self.rounds.shorten(env);
+        }
+
         let bytes_max = self.rounds.next_round_bytes(env);
         let mut reads = 0;
 

@@ -120,6 +120,22 @@ fn busy_member_gets_enlarged_rounds_and_more_capacity() {
     assert!(writers.cluster.lan.nodes[&LEADER].stats().register_rounds_enlarged > 0);
 }
 
+// Rule I5.
+#[test]
+#[ignore = "long"]
+fn rounds_stay_short_if_enlarged_ones_outlast_their_callers() {
+    // An enlarged round overflows the leader's uplink. Without short rounds, half as many writes succeed.
+    let mut writers = Writers::new(&[1, 2, 4], 150, 400, Duration::from_secs(1));
+    writers.cluster.lan.delay = Duration::from_millis(50);
+    writers.cluster.lan.limit_uplink(LEADER, 350_000);
+    writers.run(3_000);
+
+    let results = writers.run(25_000);
+    let written = count(&results, Result::is_ok);
+    let unknown = count(&results, |result| *result == Err(RegisterError::Unknown));
+    assert!(written >= 4_500 && unknown <= written / 10, "{written} are written, and {unknown} are unknown");
+}
+
 // Rule I14.
 #[test]
 #[ignore = "long"]
