@@ -7,7 +7,9 @@ use std::process::{Child, Output, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, JsonLines, bruit, signal, silent_socket, skip, start_trio, wait_until};
+use crate::support::{
+    Agent, JsonLines, bruit, cluster_name, signal, silent_socket, skip, start_trio, wait_until,
+};
 
 /// A running `bruit listen` process.
 struct Listener {
@@ -231,9 +233,9 @@ fn broadcast_is_refused_when_the_send_queue_is_full() {
     assert!(level("broadcasts_cached")["value"].as_u64() > Some(0), "{json}");
 
     let prometheus = a.cli_ok(&["stats", "--format", "prometheus"]);
-    let counter = "bruit_broadcasts_submitted_total{cluster=\"test\",node=\"a\"} ";
+    let counter = format!("bruit_broadcasts_submitted_total{{cluster=\"{}\",node=\"a\"}} ", cluster_name());
     assert!(
-        prometheus.contains(counter) && prometheus.contains("# TYPE bruit_broadcasts_cached_bytes gauge")
+        prometheus.contains(&counter) && prometheus.contains("# TYPE bruit_broadcasts_cached_bytes gauge")
     );
     assert!(a.cli_ok(&["stats"]).contains("broadcasts_delivered"));
 }

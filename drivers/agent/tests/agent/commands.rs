@@ -5,7 +5,9 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use crate::support::{Agent, JsonLines, bruit, silent_socket, start_pair, start_pair_without_config};
+use crate::support::{
+    Agent, JsonLines, bruit, cluster_name, silent_socket, start_pair, start_pair_without_config,
+};
 
 #[test]
 fn each_change_of_a_members_state_is_reported() {
@@ -76,7 +78,7 @@ fn basic_commands_print_the_expected_output_and_exit_codes() {
     assert!(a.cli_ok(&["stats"]).contains("datagrams_sent"));
     assert!(
         a.cli_ok(&["stats", "--format", "prometheus"])
-            .contains("bruit_members_alive{cluster=\"test\",node=\"a\"} 2")
+            .contains(&format!("bruit_members_alive{{cluster=\"{}\",node=\"a\"}} 2", cluster_name()))
     );
     let json: Value = serde_json::from_str(&a.cli_ok(&["stats", "--format", "json"])).expect("JSON");
     assert_eq!(json["stats"]["name"], "a");
@@ -170,7 +172,17 @@ fn text_log_lines_have_a_timestamp_and_an_escaped_agent_name() {
     let evil = "e\u{1b}[31mvil\nup two";
     let a = Agent::start(dir.path(), "a", &[]);
     let mut b = bruit();
-    b.args(["agent", "--cluster", "test", "--preset", "local", "--bind", "127.0.0.1:0", "--name", evil]);
+    b.args([
+        "agent",
+        "--cluster",
+        &cluster_name(),
+        "--preset",
+        "local",
+        "--bind",
+        "127.0.0.1:0",
+        "--name",
+        evil,
+    ]);
     b.args(["--join", &a.addr, "--control"]).arg(dir.path().join("b.sock"));
     let mut child = b.stdout(Stdio::piped()).spawn().expect("the process starts");
 
@@ -281,7 +293,7 @@ fn offline_commands_need_no_agent() {
     command.args([
         "agent",
         "--cluster",
-        "test",
+        &cluster_name(),
         "--preset",
         "local",
         "--bind",

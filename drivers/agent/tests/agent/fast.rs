@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bruit_udp::{Bruit, Config, ShardSet};
 
-use crate::support::{Agent, wait_until};
+use crate::support::{Agent, cluster_name, wait_until};
 use crate::warnings::await_warning;
 
 #[test]
@@ -36,7 +36,7 @@ fn register_writers_cost_no_shard() {
     first.cli_ok(&["can-stop", "--wait", "1m"]);
 
     let workers = ["w1", "w2"].map(|name| {
-        let builder = Bruit::builder(name, Config::fast("test")).voters(["a", "b", "c"]);
+        let builder = Bruit::builder(name, Config::fast(cluster_name())).voters(["a", "b", "c"]);
         let (worker, _) = builder.start("127.0.0.1:0").expect("the worker starts");
         worker.join([&first.addr]).expect("the seed is valid");
         worker

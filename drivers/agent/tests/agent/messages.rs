@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use crate::support::{Agent, JsonLines, KillOnDrop, bruit, signal, start_pair, start_trio, wait_until};
+use crate::support::{
+    Agent, JsonLines, KillOnDrop, bruit, cluster_name, signal, start_pair, start_trio, wait_until,
+};
 
 fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -244,7 +246,7 @@ fn recreated_container_takes_its_name_from_the_state_directory() {
     assert_eq!(former.wait_exit(), Some(0));
 
     let mut command = bruit();
-    command.args(["agent", "--json", "--cluster", "test", "--bind", "127.0.0.1:0", "--control"]);
+    command.args(["agent", "--json", "--cluster", &cluster_name(), "--bind", "127.0.0.1:0", "--control"]);
     command.arg(dir.path().join("new.sock")).arg("--state").arg(dir.path().join("old-host"));
     let mut recreated = command.stdout(Stdio::piped()).spawn().expect("the process starts");
     let lines = JsonLines::of(&mut recreated);

@@ -5,7 +5,7 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use crate::protocol::{Client, LOCK};
-use crate::support::{Agent, JsonLines, KillOnDrop, bruit, signal, start_pair, wait_until};
+use crate::support::{Agent, JsonLines, KillOnDrop, bruit, cluster_name, signal, start_pair, wait_until};
 
 /// Starts a streaming command with JSON output.
 fn follow(agent: &Agent, args: &[&str]) -> (KillOnDrop, JsonLines) {
@@ -43,7 +43,7 @@ fn log_level_filters_less_severe_lines() {
     quiet.args([
         "agent",
         "--cluster",
-        "test",
+        &cluster_name(),
         "--preset",
         "local",
         "--bind",
@@ -79,7 +79,7 @@ fn info_summarises_the_agent_within_80_columns() {
     let info = a.cli_ok(&["info"]);
     for part in [
         "member       a (n",
-        "cluster      test",
+        &format!("cluster      {}", cluster_name()),
         "health       healthy: 2 members are alive",
         "members      2 alive",
     ] {

@@ -7,6 +7,7 @@ use std::net::UdpSocket;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
@@ -62,6 +63,16 @@ fn catch_ignored_signals() {
             signal_hook::flag::register(signal, Arc::default()).expect("the signal can be caught");
         }
     }
+}
+
+/// Returns a cluster name that only the test on this thread uses. The port of a stopped member can pass to
+/// another test. With one name, the two clusters would then merge, and their members' names would conflict.
+pub(crate) fn cluster_name() -> String {
+    static TESTS: AtomicU32 = AtomicU32::new(0);
+    thread_local! {
+        static NUMBER: u32 = TESTS.fetch_add(1, Ordering::Relaxed);
+    }
+    NUMBER.with(|number| format!("test-{}-{number}", std::process::id()))
 }
 
 /// Returns a UDP socket that never responds, and its address.
@@ -173,7 +184,9 @@ impl Agent {
             command.args(["--preset", "local"]);
         }
         if !extra.contains(&"--dev") {
-            command.args(if extra.contains(&"--cluster") { &[][..] } else { &["--cluster", "test"] });
+            if !extra.contains(&"--cluster") {
+                command.args(["--cluster", &cluster_name()]);
+            }
             command.arg("--state").arg(dir.join(name));
         }
         command.args(["--name", name]);

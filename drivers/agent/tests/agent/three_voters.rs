@@ -9,7 +9,7 @@ use bruit_udp::core::ExtendedConfig;
 use bruit_udp::{Bruit, Config};
 use tempfile::TempDir;
 
-use crate::support::{Agent, DOCS, command, wait_until};
+use crate::support::{Agent, DOCS, cluster_name, command, wait_until};
 
 const VOTERS: [&str; 3] = ["a", "b", "c"];
 const LEASE: Duration = Duration::from_secs(1);
@@ -54,7 +54,7 @@ impl Hosts {
     }
 
     fn start(&mut self, name: &str) {
-        let mut config = Config::local("test");
+        let mut config = Config::local(cluster_name());
         config.membership.probe_interval = Duration::from_millis(200);
         config.membership.probe_timeout = Duration::from_millis(80);
         config.election.lease = LEASE;

@@ -8,6 +8,8 @@ use bruit_tokio::transport::Transport;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair};
 use tempfile::TempDir;
 
+use crate::support::cluster_name;
+
 thread_local! {
     static TRANSPORT: RefCell<Transport> = RefCell::default();
 }
@@ -42,7 +44,7 @@ impl Authority {
 
     /// Issues a member's certificate, which is valid unless `change` spoils it.
     pub(crate) fn issue(&self, change: impl FnOnce(&mut CertificateParams)) -> TlsFiles {
-        let mut params = CertificateParams::new(["conformance".to_owned()]).expect("a valid name");
+        let mut params = CertificateParams::new([cluster_name()]).expect("a valid name");
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         change(&mut params);

@@ -2,7 +2,7 @@
 
 use bruit_tokio::{Command, StopReason};
 
-use crate::support::{DriverKind, Node, on_either, until};
+use crate::support::{DriverKind, Node, cluster_name, on_either, until};
 use crate::tasks::cluster;
 
 pub(crate) fn readiness_and_metrics_follow_the_member(kinds: [DriverKind; 3]) {
@@ -13,9 +13,10 @@ pub(crate) fn readiness_and_metrics_follow_the_member(kinds: [DriverKind; 3]) {
 
     // The documented alerts use these series.
     let text = metrics().to_prometheus();
+    let labels = format!("{{cluster=\"{}\",node=\"a\"}}", cluster_name());
     let alerts = ["has_quorum", "has_leader", "shards_unowned", "ready", "registers_unavailable"];
     for name in alerts.into_iter().chain(["leader_changes_total", "locks_lost_total"]) {
-        assert!(text.contains(&format!("\nbruit_{name}{{cluster=\"conformance\",node=\"a\"}} ")), "{name}");
+        assert!(text.contains(&format!("\nbruit_{name}{labels} ")), "{name}");
     }
     assert_eq!((metrics().get("members_alive"), metrics().get("send_errors")), (Some(3), Some(0)));
 

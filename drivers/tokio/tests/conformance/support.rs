@@ -3,6 +3,7 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -53,8 +54,18 @@ pub(crate) struct Options {
     pub(crate) register_timeout: Option<Duration>,
 }
 
+/// Returns a cluster name that only the test on this thread uses. The port of a stopped member can pass to
+/// another test. With one name, the two clusters would then merge, and their members' names would conflict.
+pub(crate) fn cluster_name() -> String {
+    static TESTS: AtomicU32 = AtomicU32::new(0);
+    thread_local! {
+        static NUMBER: u32 = TESTS.fetch_add(1, Ordering::Relaxed);
+    }
+    NUMBER.with(|number| format!("test-{}-{number}", std::process::id()))
+}
+
 pub(crate) fn config() -> Config {
-    let mut config = Config::local("conformance");
+    let mut config = Config::local(cluster_name());
     config.membership.probe_interval = Duration::from_millis(200);
     config.membership.probe_timeout = Duration::from_millis(80);
     config

@@ -11,7 +11,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::certificates::{Authority, TlsFiles};
-use crate::support::{DriverKind, Node, TIMEOUT, until};
+use crate::support::{DriverKind, Node, TIMEOUT, cluster_name, until};
 use crate::tcp::{metric, start_error, warning, with};
 use crate::transport::{has, join_all, put};
 
@@ -49,7 +49,7 @@ fn answers(node: &Node, authority: &Authority, files: Option<&TlsFiles>) -> bool
         None => builder.with_no_client_auth(),
     };
 
-    let session = rustls::ClientConnection::new(Arc::new(config), "conformance".try_into().expect("a name"));
+    let session = rustls::ClientConnection::new(Arc::new(config), cluster_name().try_into().expect("a name"));
     let socket = TcpStream::connect(node.local_addr()).expect("connected");
     socket.set_read_timeout(Some(TIMEOUT)).expect("set");
 
