@@ -148,6 +148,7 @@ impl<P: Process> Sim<P> {
         entry.host.saved = Some(Snapshot {
             process,
             boots: entry.host.boots,
+            clock: entry.host.clock,
             disk: entry.host.disk.clone(),
             writes,
             confirmed,
@@ -219,6 +220,8 @@ impl<P: Process> Sim<P> {
         let entry = &mut self.cluster.entries[index.get()];
         entry.process = Some(process);
         let host = &mut entry.host;
+        // A boot since the snapshot has reset the host's clock, and the time of a process must not go back.
+        host.clock.continue_from(saved.clock, now);
         host.disk = saved.disk.clone();
         host.status = Status::Running;
         host.started = now;

@@ -31,6 +31,15 @@ impl Clock {
         *self = Self { true_base: now.as_nanos(), local_base: self.local(now).as_nanos(), ppm };
     }
 
+    /// Adopts the reading of another clock at the true time `now`, and keeps this clock's drift.
+    pub(crate) fn continue_from(&mut self, other: Self, now: Time) {
+        let ppm = self.ppm;
+        *self = other;
+        if ppm != other.ppm {
+            self.set_rate(now, ppm);
+        }
+    }
+
     const fn rate(&self) -> u128 {
         MILLION.saturating_add_signed(self.ppm) as u128
     }

@@ -114,6 +114,7 @@ pub(crate) struct Snapshot {
     pub(crate) process: Vec<u8>,
     /// The boot count at the time of the snapshot.
     pub(crate) boots: u32,
+    pub(crate) clock: Clock,
     pub(crate) disk: Disk,
     /// The writes that were pending.
     pub(crate) writes: Vec<(Slot, u64, Vec<u8>)>,

@@ -48,6 +48,24 @@ fn restart_from_snapshot_restores_saved_state() -> TestResult {
 }
 
 #[test]
+fn snapshot_keeps_its_clock_although_the_host_has_restarted_since() -> TestResult {
+    let mut sim = cluster(Epochs::Boots)?;
+    let [n3, copy] = [Index(2), Index(4)];
+    sim.apply(Op::Save { node: n3 })?;
+    let saved_at = sim.cluster().local_now(n3);
+
+    sim.crash(n3)?;
+    sim.restart(n3, Memory::Disk)?;
+    sim.run_for(SECOND)?;
+    sim.apply(Op::Copy { node: n3 })?;
+    sim.crash(n3)?;
+    sim.restart(n3, Memory::Snapshot)?;
+
+    assert_eq!([n3, copy].map(|index| sim.cluster().local_now(index)), [saved_at + SECOND; 2]);
+    Ok(())
+}
+
+#[test]
 fn restart_without_snapshot_leaves_process_crashed() -> TestResult {
     let mut sim = cluster(Epochs::Boots)?;
     sim.crash(Index(2))?;
