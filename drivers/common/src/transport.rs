@@ -229,3 +229,27 @@ impl fmt::Debug for StreamSocket {
         write!(f, "{} on {}", self.hub.transport, self.hub.local)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpStream;
+    use std::time::Duration;
+
+    use super::*;
+
+    /// Only Windows has shown this fault, so the step `windows` of `.ci/run` is the one that matters.
+    #[test]
+    fn thread_sleeps_while_its_connection_is_idle() -> Result<(), Box<dyn std::error::Error>> {
+        let socket = StreamSocket::bind(([127, 0, 0, 1], 0).into(), None, &Transport::tcp(), "idle")?;
+        let turns = || lock(&socket.hub.status).turns;
+
+        let _connection = TcpStream::connect(socket.hub.local)?;
+        while turns() == 0 {
+            thread::yield_now();
+        }
+        thread::sleep(Duration::from_millis(300));
+
+        assert!(turns() < 10, "{} turns", turns());
+        Ok(())
+    }
+}

@@ -20,6 +20,9 @@ pub(super) struct Status {
     pub(super) dropped_datagrams: u64,
     /// The time and the description of the latest handshake that has shown a wrong setting.
     pub(super) failed_handshake: Option<(Instant, String)>,
+    /// How often the thread has woken up.
+    #[cfg(test)]
+    pub(super) turns: u64,
 }
 
 impl Status {

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
+use mio::event::Event;
 use mio::net::{TcpListener, UdpSocket};
 use mio::{Events, Interest, Poll, Token};
 
@@ -23,6 +24,14 @@ use sweep::{ALIAS_LIFE, REDIAL_PAUSE, STALL_TIMEOUT};
 pub(super) const WAKER: Token = Token(0);
 const LISTENER: Token = Token(1);
 const DATAGRAMS: Token = Token(2);
+
+/// Returns whether an event reports more than room to write.
+///
+/// On Windows, a read that would block makes mio report the room again. If that led to another read, the
+/// thread would never sleep.
+fn needs_read(event: &Event) -> bool {
+    event.is_readable() || event.is_read_closed() || event.is_error()
+}
 
 pub(super) struct Worker {
     hub: Arc<Hub>,
@@ -90,11 +99,16 @@ impl Worker {
             let until_sweep = self.sweep_at.map(|at| at.saturating_duration_since(Instant::now()));
             let timeout = if ready.is_empty() { until_sweep } else { Some(Duration::ZERO) };
             match self.poll.poll(&mut events, timeout) {
-                Ok(()) => ready.extend(events.iter().map(mio::event::Event::token)),
+                Ok(()) => ready.extend(events.iter().filter(|event| needs_read(event)).map(Event::token)),
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
                 Err(error) => {
                     return tracing::error!(target: "bruit::driver", "cannot poll the connections: {error}");
                 }
+            }
+
+            #[cfg(test)]
+            {
+                lock(&self.hub.status).turns += 1;
             }
 
             // Each socket is read once in a turn, so that none starves another.
@@ -108,7 +122,8 @@ impl Worker {
             });
 
             self.deliver();
-            self.send(now);
+            let writable = events.iter().filter(|event| !needs_read(event)).map(Event::token);
+            self.send(writable.collect(), now);
             if is_closed {
                 return;
             }
@@ -143,10 +158,9 @@ impl Worker {
         lock(&self.hub.status).dropped_datagrams += dropped;
     }
 
-    /// Queues the node's datagrams, and then writes each connection once.
-    fn send(&mut self, now: Instant) {
+    /// Queues the node's datagrams, and then writes their connections and those in `to_write` once.
+    fn send(&mut self, mut to_write: HashSet<Token>, now: Instant) {
         let mut outbox = std::mem::take(&mut *lock(&self.hub.outbox));
-        let mut used = HashSet::new();
         let mut dropped = 0;
 
         while let Some((to, bytes)) = outbox.pop() {
@@ -154,10 +168,10 @@ impl Worker {
             let token = self.outgoing.get(&(to, lane)).copied().or_else(|| self.dial(to, lane, now));
             let connection = token.and_then(|token| self.connections.get_mut(&token));
             dropped += connection.map_or(1, |connection| connection.enqueue(bytes, now));
-            used.extend(token);
+            to_write.extend(token);
         }
 
-        for token in used {
+        for token in to_write {
             let Some(connection) = self.connections.get_mut(&token) else { continue };
             let deadline = connection.is_waiting.then_some(connection.polled_at + STALL_TIMEOUT);
             match (connection.write(), deadline) {
