@@ -237,7 +237,7 @@ mod tests {
 
     use super::*;
 
-    /// Only Windows has shown this fault, so the step `windows` of `.ci/run` is the one that matters.
+    /// On Windows, mio can report an idle socket again and again. `.ci/run windows` runs this test under Wine.
     #[test]
     fn thread_sleeps_while_its_connection_is_idle() -> Result<(), Box<dyn std::error::Error>> {
         let socket = StreamSocket::bind(([127, 0, 0, 1], 0).into(), None, &Transport::tcp(), "idle")?;

@@ -6,7 +6,8 @@ use std::process::Stdio;
 use serde_json::Value;
 
 use crate::support::{
-    Agent, JsonLines, bruit, cluster_name, silent_socket, start_pair, start_pair_without_config,
+    Agent, JsonLines, agent_command, bruit, cluster_name, silent_socket, start_pair,
+    start_pair_without_config,
 };
 
 #[test]
@@ -171,18 +172,7 @@ fn text_log_lines_have_a_timestamp_and_an_escaped_agent_name() {
     let dir = tempfile::tempdir().expect("a directory");
     let evil = "e\u{1b}[31mvil\nup two";
     let a = Agent::start(dir.path(), "a", &[]);
-    let mut b = bruit();
-    b.args([
-        "agent",
-        "--cluster",
-        &cluster_name(),
-        "--preset",
-        "local",
-        "--bind",
-        "127.0.0.1:0",
-        "--name",
-        evil,
-    ]);
+    let mut b = agent_command(evil);
     b.args(["--join", &a.addr, "--control"]).arg(dir.path().join("b.sock"));
     let mut child = b.stdout(Stdio::piped()).spawn().expect("the process starts");
 

@@ -5,7 +5,9 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use crate::protocol::{Client, LOCK};
-use crate::support::{Agent, JsonLines, KillOnDrop, bruit, cluster_name, signal, start_pair, wait_until};
+use crate::support::{
+    Agent, JsonLines, KillOnDrop, agent_command, bruit, cluster_name, signal, start_pair, wait_until,
+};
 
 /// Starts a streaming command with JSON output.
 fn follow(agent: &Agent, args: &[&str]) -> (KillOnDrop, JsonLines) {
@@ -39,19 +41,8 @@ fn monitor_streams_member_changes_and_broadcasts() {
 fn log_level_filters_less_severe_lines() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start(dir.path(), "a", &[]);
-    let mut quiet = bruit();
-    quiet.args([
-        "agent",
-        "--cluster",
-        &cluster_name(),
-        "--preset",
-        "local",
-        "--bind",
-        "127.0.0.1:0",
-        "--name",
-        "quiet",
-        "--json",
-    ]);
+    let mut quiet = agent_command("quiet");
+    quiet.args(["--json"]);
     quiet.args(["--log-level", "warn", "--join", &a.addr, "--control"]).arg(dir.path().join("quiet.sock"));
     let mut quiet =
         KillOnDrop(quiet.env("BRUIT_BNID", "x").stdout(Stdio::piped()).spawn().expect("the process starts"));

@@ -75,6 +75,14 @@ pub(crate) fn cluster_name() -> String {
     NUMBER.with(|number| format!("test-{}-{number}", std::process::id()))
 }
 
+/// Returns the command that starts an agent of this test's cluster on a free port.
+pub(crate) fn agent_command(name: &str) -> Command {
+    let mut command = bruit();
+    command.args(["agent", "--cluster", &cluster_name(), "--name", name]);
+    command.args(["--preset", "local", "--bind", "127.0.0.1:0"]);
+    command
+}
+
 /// Returns a UDP socket that never responds, and its address.
 pub(crate) fn silent_socket() -> (UdpSocket, String) {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("bound");
