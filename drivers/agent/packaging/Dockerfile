@@ -1,7 +1,7 @@
 # Container image for the bruit agent. Build it from the repository root, with the tag that kubernetes/bruit.yaml uses:
 #
-#   docker build -f drivers/agent/packaging/Dockerfile -t bruit:0.1.10 .
-#   docker run --rm -e BRUIT_CLUSTER=shop -p 7946:7946/udp -v bruit:/var/lib/bruit bruit:0.1.10
+#   docker build -f drivers/agent/packaging/Dockerfile -t bruit:0.2.0 .
+#   docker run --rm -e BRUIT_CLUSTER=shop -p 7946:7946/udp -v bruit:/var/lib/bruit bruit:0.2.0
 #
 # Every option of `bruit agent` can be set with an environment variable, such as BRUIT_JOIN or BRUIT_ADVERTISE.
 

@@ -171,6 +171,8 @@ const V0_1_8: Release =
     Release { commit: "93b9ac2", options: &["--persistent-voters"], fence: 1_798_946_827_785_994_241 };
 const V0_1_9: Release =
     Release { commit: "33a2d63", options: &["--persistent-voters"], fence: 1_799_060_360_146_190_337 };
+const V0_1_10: Release =
+    Release { commit: "e35868b", options: &["--persistent-voters"], fence: 1_799_156_276_698_021_889 };
 
 /// Starts these voters on their state directories of a release, with a new encryption key.
 fn start_voters<const N: usize>(release: &Release, dir: &Path, names: [&str; N]) -> [Agent; N] {
@@ -224,6 +226,11 @@ fn any_two_voters_of_0_1_8_restore_the_registers_the_fences_and_the_kv_store() {
 #[test]
 fn any_two_voters_of_0_1_9_restore_the_registers_the_fences_and_the_kv_store() {
     assert_any_two_voters_restore(&V0_1_9);
+}
+
+#[test]
+fn any_two_voters_of_0_1_10_restore_the_registers_the_fences_and_the_kv_store() {
+    assert_any_two_voters_restore(&V0_1_10);
 }
 
 fn assert_any_two_voters_restore(release: &Release) {
@@ -286,6 +293,11 @@ fn json_output_has_every_field_of_0_1_9() {
     assert_json_output_has_every_field(&V0_1_9);
 }
 
+#[test]
+fn json_output_has_every_field_of_0_1_10() {
+    assert_json_output_has_every_field(&V0_1_10);
+}
+
 fn assert_json_output_has_every_field(release: &Release) {
     let dir = tempfile::tempdir().expect("a directory");
     let [_a, _b, c] = &start_voters(release, dir.path(), ["a", "b", "c"]);
@@ -342,6 +354,11 @@ fn a_sole_voter_of_0_1_8_keeps_its_data() {
 #[test]
 fn a_sole_voter_of_0_1_9_keeps_its_data() {
     assert_sole_voter_keeps_its_data(&V0_1_9);
+}
+
+#[test]
+fn a_sole_voter_of_0_1_10_keeps_its_data() {
+    assert_sole_voter_keeps_its_data(&V0_1_10);
 }
 
 fn assert_sole_voter_keeps_its_data(release: &Release) {
