@@ -69,8 +69,7 @@ pub(crate) fn a_leader_can_be_reelected_after_resigning(kinds: [DriverKind; 3]) 
 pub(crate) fn a_member_that_leaves_permanently_stops_being_a_voter(kinds: [DriverKind; 3]) {
     let [a, b, c] = cluster_of_three(kinds);
     let roster = RosterChange::Replace(Roster::of_voters(["a", "b", "c"]));
-    on_either!(&a, bruit => bruit.change_roster(roster))
-        .expect("without leases, any member may change the roster");
+    a.change_roster(roster).expect("without leases, any member may change the roster");
     let votes = |node: &Node, id| node.read(|node| node.quorum().votes(id));
     until("all have the roster", || [&b, &c].iter().all(|node| votes(node, c.id())));
 

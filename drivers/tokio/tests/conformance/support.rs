@@ -9,11 +9,12 @@ use std::time::{Duration, Instant};
 
 use bruit_driver::Keys;
 use bruit_tokio::core::wire::Kind as MessageKind;
+use bruit_tokio::errors::AdminError;
 use bruit_tokio::{
     Answer, Broadcast, BroadcastConfig, Command, Config, DriverNotice, DriverStats, ElectionMode, Interface,
     JoinError, JournalSettings, LeftForGood, Member, MemberChange, Message, MessageId, NodeId, Notice, Query,
-    QueryEnd, RecvError, Rejected, Response, Socket, Source, StartError, Stats, Status, Traced, Transport,
-    View,
+    QueryEnd, RecvError, Rejected, Response, RosterChange, Socket, Source, StartError, Stats, Status, Traced,
+    Transport, View,
 };
 use tokio::runtime;
 use tokio::sync::oneshot;
@@ -282,6 +283,14 @@ impl Node {
             Self::Udp { bruit, .. } => bruit.leave(within),
             Self::Tokio { bruit, host, .. } => host.handle.block_on(bruit.leave(within)),
         }
+    }
+
+    pub(crate) fn change_roster(&self, change: RosterChange) -> Result<(), AdminError> {
+        match self {
+            Self::Udp { bruit, .. } => bruit.admin().change_roster(change),
+            Self::Tokio { bruit, host, .. } => host.handle.block_on(bruit.admin().change_roster(change)),
+        }
+        .map(drop)
     }
 
     pub(crate) fn leave_permanently(&self, within: Duration) -> Result<LeftForGood, Rejected> {

@@ -3,13 +3,12 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use bruit_tokio::{Command, Rejected, Roster, RosterChange, RosterVersion};
+use bruit_tokio::errors::AdminError;
+use bruit_tokio::{Command, Rejected, Roster, RosterChange};
 
 use crate::support::{DriverKind, Node, Options, TIMEOUT, cluster_of_three_with, on_either, until};
 
 const LEASE: Duration = Duration::from_millis(800);
-
-type Changed = Result<RosterVersion, Rejected>;
 
 /// Starts three voters, of which only `a` stands for election.
 fn three_voters(kinds: [DriverKind; 3]) -> [Node; 3] {
@@ -33,32 +32,15 @@ fn voters(names: &[&str]) -> RosterChange {
 }
 
 /// Repeats a change until the leader has committed the previous roster.
-fn once_committed(change: impl Fn() -> Changed) -> Changed {
-    let result = RefCell::new(Err(Rejected::RosterUnsettled));
+fn change_once_committed(node: &Node, change: &RosterChange) -> Result<(), AdminError> {
+    let result = RefCell::new(Ok(()));
     until("the roster is committed", || {
-        *result.borrow_mut() = change();
-        !matches!(*result.borrow(), Err(Rejected::RosterUnsettled | Rejected::NotLeader))
+        *result.borrow_mut() = node.change_roster(change.clone());
+        let result = result.borrow();
+        let reason = result.as_ref().err().and_then(AdminError::reason);
+        !matches!(reason, Some(Rejected::RosterUnsettled | Rejected::NotLeader))
     });
     result.into_inner()
-}
-
-fn change_checked(node: &Node, change: RosterChange) -> Changed {
-    match node {
-        Node::Udp { bruit, .. } => bruit.change_roster(change),
-        Node::Tokio { bruit, host, .. } => host.handle.block_on(bruit.change_roster_checked(change)),
-    }
-}
-
-/// Calls the synchronous method, on Tokio from a task of the application's runtime.
-fn change_synchronously(node: &Node, change: RosterChange) -> Changed {
-    match node {
-        Node::Udp { bruit, .. } => bruit.change_roster(change),
-        Node::Tokio { bruit, host, .. } => {
-            let bruit = bruit.clone();
-            let task = host.handle.spawn(async move { bruit.change_roster(change) });
-            host.handle.block_on(task).expect("the task completes")
-        }
-    }
 }
 
 fn give_up_vote(node: &Node, within: Duration) -> Result<bool, Rejected> {
@@ -70,8 +52,8 @@ fn give_up_vote(node: &Node, within: Duration) -> Result<bool, Rejected> {
 
 pub(crate) fn a_voter_change_needs_no_retry_for_the_responses(kinds: [DriverKind; 3]) {
     let [a, _b, _c] = three_voters(kinds);
-    once_committed(|| change_synchronously(&a, voters(&["a", "b"]))).expect("b responds");
-    once_committed(|| change_checked(&a, voters(&["a", "b", "c"]))).expect("b and c respond");
+    change_once_committed(&a, &voters(&["a", "b"])).expect("b responds");
+    change_once_committed(&a, &voters(&["a", "b", "c"])).expect("b and c respond");
 }
 
 pub(crate) fn a_follower_changes_the_voters_through_the_leader(kinds: [DriverKind; 3]) {
@@ -105,8 +87,9 @@ pub(crate) fn a_voter_change_just_after_a_crash_is_refused(kinds: [DriverKind; 3
     until("the roster is committed", || attempt() == Err(Rejected::AwaitingVoters));
 
     b.stop();
-    let result = once_committed(|| change_checked(&a, voters(&["a", "b"])));
-    assert!(matches!(result, Err(Rejected::AwaitingVoters | Rejected::TooFewVoters)), "{result:?}");
+    let result = change_once_committed(&a, &voters(&["a", "b"]));
+    let error = result.expect_err("b does not respond");
+    assert!(matches!(error.reason(), Some(Rejected::AwaitingVoters | Rejected::TooFewVoters)), "{error:?}");
 }
 
 pub(crate) fn a_member_keeps_its_vote_if_the_removal_times_out(kinds: [DriverKind; 3]) {
