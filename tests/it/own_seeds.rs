@@ -20,7 +20,7 @@ fn host(number: u8) -> SocketAddr {
 fn simulation(seed: u64) -> Sim<Node> {
     Sim::new(seed, |boot| {
         let addr = if boot.id == WORKER { BRIDGE } else { ([0, 0, 0, 0], BRIDGE.port()).into() };
-        Node::new(Boot { addr, ..boot }, Config::lan("test"), Time::ZERO).expect("the preset is valid")
+        Node::new(with!(boot, addr = addr), Config::lan("test"), Time::ZERO).expect("the preset is valid")
     })
 }
 

@@ -138,7 +138,7 @@ fn quorum_is_kept_when_one_of_three_voters_leaves() -> Checked {
 fn clusters_whose_names_differ_in_a_version_suffix_do_not_merge() -> Checked {
     // The libopenstorage/gossip library separates clusters by a cluster id and a gossip version. In bruit,
     // the cluster name serves both purposes.
-    let config_for = |id: u64| Config { cluster: format!("test/v{}", 1 + id % 2), ..config() };
+    let config_for = |id: u64| with!(config(), cluster = format!("test/v{}", 1 + id % 2));
     let config = config();
     let mut lan = Lan::mixed(603, &config, move |boot| config_for(boot.id.0))?;
     lan.sim.spawn_many(5)?;

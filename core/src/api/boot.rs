@@ -35,6 +35,7 @@ pub(crate) fn plausible_clock(nanos: u64) -> Option<u64> {
 
 /// The inputs for one process start (a *boot*): member identity, epoch, random seed and restored state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Boot {
     /// The member id. It must be non-zero and unique in the cluster: if two running processes share an id,
     /// one of them stops (rule A2).

@@ -10,6 +10,7 @@ use crate::wire::{RecordParts, VariableFields};
 
 /// A cluster member, as seen in the local view.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
 pub struct Member<'a> {
     /// The member's id.
     pub id: NodeId,

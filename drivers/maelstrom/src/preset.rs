@@ -82,8 +82,13 @@ impl Preset {
         };
 
         // A partition may delay a node's join by seconds, and the node must still receive the earlier values.
-        let broadcast = BroadcastConfig { history: History::Cached, ..broadcast };
-        Config { mtu: MTU, membership: membership(), broadcast, ..Config::lan("maelstrom") }
+        let mut broadcast = broadcast;
+        broadcast.history = History::Cached;
+        let mut config = Config::lan("maelstrom");
+        config.mtu = MTU;
+        config.membership = membership();
+        config.broadcast = broadcast;
+        config
     }
 }
 
@@ -100,33 +105,39 @@ const fn ms(millis: u64) -> Duration {
 ///
 /// The gossip interval is short, because gossip sends nothing unless the membership changes, which is rare.
 fn membership() -> MembershipConfig {
-    MembershipConfig {
-        probe_interval: ms(5_000),
-        probe_timeout: ms(1_000),
-        gossip_interval: ms(200),
-        reconcile_interval: ms(500),
-        heal_interval: ms(2_000),
-        join_interval: ms(1_000),
-        ..Config::lan("maelstrom").membership
-    }
+    let mut config = Config::lan("maelstrom").membership;
+    config.probe_interval = ms(5_000);
+    config.probe_timeout = ms(1_000);
+    config.gossip_interval = ms(200);
+    config.reconcile_interval = ms(500);
+    config.heal_interval = ms(2_000);
+    config.join_interval = ms(1_000);
+    config
 }
 
 /// The `latency` preset. A node batches values for 80 ms and sends each batch directly to the 24 other nodes.
 /// About one value in seven then shares a batch. The README lists the measured costs.
 const fn latency() -> BroadcastConfig {
-    BroadcastConfig { batch: ms(80), ..tuned_base() }
+    let mut config = tuned_base();
+    config.batch = ms(80);
+    config
 }
 
 /// The `bandwidth` preset. A node sends at most one batch per second, so two of three values share a batch.
 /// The README lists the measured costs.
 const fn bandwidth() -> BroadcastConfig {
-    BroadcastConfig { batch: ms(1_000), ..tuned_base() }
+    let mut config = tuned_base();
+    config.batch = ms(1_000);
+    config
 }
 
 /// The `collected` preset. A longer interval saves messages but adds delay. At 160 ms, the median latency is
 /// 265 ms.
 const fn collected() -> BroadcastConfig {
-    BroadcastConfig { first: FirstPhase::Collect { every: ms(160) }, ack_timeout: ms(400), ..tuned_base() }
+    let mut config = tuned_base();
+    config.first = FirstPhase::Collect { every: ms(160) };
+    config.ack_timeout = ms(400);
+    config
 }
 
 /// The settings that the `latency`, `bandwidth` and `collected` presets share. Cached payloads do not expire.
@@ -134,22 +145,22 @@ const fn collected() -> BroadcastConfig {
 /// Every second, a node pulls missed values from one peer. Maelstrom's final reads come ten seconds after a
 /// partition heals, and pulling every two seconds would not spread a value to all nodes by then.
 const fn tuned_base() -> BroadcastConfig {
-    BroadcastConfig {
-        first: FirstPhase::Multicast { group: None },
-        repair: Repair::Ask(Rounds {
-            fanout: 1,
-            beta: Ratio { of: 0, out_of: 1 },
-            fanout_max: 1,
-            period: ms(1_000),
-            rounds: 10,
-        }),
-        request_delay: ms(400),
-        request_timeout: ms(500),
-        // After this idle time, nodes compare which broadcasts they have received. Under load, no node is
-        // idle for so long, so the comparison repairs only what the periodic pulls have missed.
-        quiet_after: ms(5_000),
-        ..BroadcastConfig::relay()
-    }
+    let mut config = BroadcastConfig::relay();
+    config.first = FirstPhase::Multicast { group: None };
+    config.repair = Repair::Ask(Rounds {
+        fanout: 1,
+        beta: Ratio { of: 0, out_of: 1 },
+        fanout_max: 1,
+        period: ms(1_000),
+        rounds: 10,
+    });
+    config.request_delay = ms(400);
+    config.request_timeout = ms(500);
+
+    // After this idle time, nodes compare which broadcasts they have received. Under load, no node is
+    // idle for so long, so the comparison repairs only what the periodic pulls have missed.
+    config.quiet_after = ms(5_000);
+    config
 }
 
 #[cfg(test)]

@@ -97,28 +97,21 @@ impl Arguments<'_> {
         let mut writes = self.numbered(|number| Write::put(format!("k{number}"), "v"));
         for _ in 0..self.0.position(3) {
             let version = Version { epoch: u64::MAX, number: u64::MAX };
-            writes.push(Write {
-                key: self.text(),
-                value: self.optional(Self::text).map(String::into_bytes),
-                ttl: self.optional(Self::duration),
-                expect: self.one_of(&[
-                    Expect::Anything,
-                    Expect::Anything,
-                    Expect::Nothing,
-                    Expect::Version(version),
-                ]),
-            });
+            let mut write = Write::delete(self.text());
+            write.value = self.optional(Self::text).map(String::into_bytes);
+            write.ttl = self.optional(Self::duration);
+            write.expect =
+                self.one_of(&[Expect::Anything, Expect::Anything, Expect::Nothing, Expect::Version(version)]);
+            writes.push(write);
         }
         writes
     }
 
     pub(super) fn broadcast(&mut self) -> Broadcast {
-        Broadcast {
-            topic: self.text(),
-            payload: self.text().into_bytes(),
-            report: self.optional(Self::duration),
-            first: self.optional(Self::first_phase),
-        }
+        let mut broadcast = Broadcast::new(self.text(), self.text());
+        broadcast.report = self.optional(Self::duration);
+        broadcast.first = self.optional(Self::first_phase);
+        broadcast
     }
 
     fn first_phase(&mut self) -> FirstPhase {
@@ -132,13 +125,10 @@ impl Arguments<'_> {
     }
 
     pub(super) fn query(&mut self) -> Query {
-        Query {
-            name: self.text(),
-            payload: self.text().into_bytes(),
-            zone: self.optional(Self::text).unwrap_or_default(),
-            tags: self.optional(Self::tags).unwrap_or_default(),
-            within: self.duration(),
-        }
+        let mut query = Query::new(self.text(), self.text());
+        query.zone = self.optional(Self::text).unwrap_or_default();
+        query.tags = self.optional(Self::tags).unwrap_or_default();
+        query.within(self.duration())
     }
 
     pub(super) fn reply(&mut self) -> Reply {

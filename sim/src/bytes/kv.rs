@@ -75,7 +75,10 @@ impl Harness {
         let value = (choices.byte() < 160).then(|| choices.bytes(300).to_vec());
         let ttl = (choices.byte() < 60).then(|| Duration::from_millis(u64::from(choices.byte()) * 20));
         let expect = if choices.byte() < 40 { Expect::Nothing } else { Expect::Anything };
-        let write = Write { ttl, value, expect, ..Write::delete(key(choices)) };
+        let mut write = Write::delete(key(choices));
+        write.ttl = ttl;
+        write.value = value;
+        write.expect = expect;
         self.dispatch(Event::Command(Command::Kv(vec![write])));
     }
 

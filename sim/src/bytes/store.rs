@@ -64,7 +64,9 @@ impl Harness {
                 let value = (choices.byte() < 160).then(|| choices.bytes(300).to_vec());
                 let ttl =
                     (choices.byte() < 60).then(|| Duration::from_millis(u64::from(choices.byte()) * 20));
-                let write = Write { ttl, value, ..Write::delete(key(choices)) };
+                let mut write = Write::delete(key(choices));
+                write.ttl = ttl;
+                write.value = value;
                 self.dispatch(Event::Command(Command::Write(vec![write])));
             }
             _ => {

@@ -118,7 +118,7 @@ fn concurrent_joiners_see_no_loss_or_delay() -> Checked {
     for (name, broadcast) in presets() {
         for order in [Order::Arrival, Order::Origin] {
             let mut group =
-                cluster_with_limit_check(2, 2, &config_with(BroadcastConfig { order, ..broadcast.clone() }))?;
+                cluster_with_limit_check(2, 2, &config_with(with!(broadcast.clone(), order = order)))?;
             for _ in 0..20 {
                 group.broadcast_text(0, "old")?;
                 group.lan.sim.run_for(millis(100))?;
@@ -154,7 +154,7 @@ fn concurrent_joiners_see_no_loss_or_delay() -> Checked {
 fn disabling_history_does_not_skip_messages_sent_after_the_join() -> Checked {
     for (name, broadcast) in presets() {
         for seed in 0..5 {
-            let config = config_with(BroadcastConfig { history: History::SinceJoin, ..broadcast.clone() });
+            let config = config_with(with!(broadcast.clone(), history = History::SinceJoin));
             let mut group = cluster_with_limit_check(1_900 + seed, 8, &config)?;
             group.lan.sim.run_for(secs(10))?;
             group.lan.sim.set_network(NetworkConfig::uniform(link().with_loss(50_000)))?;
@@ -174,7 +174,7 @@ fn disabling_history_does_not_skip_messages_sent_after_the_join() -> Checked {
 #[cfg(any(clippy, not(debug_assertions)))]
 fn messages_stay_in_order_across_a_restart_of_their_sender() -> Checked {
     for (name, broadcast) in presets() {
-        let config = config_with(BroadcastConfig { order: Order::Origin, ..broadcast });
+        let config = config_with(with!(broadcast, order = Order::Origin));
         let mut group = cluster_with_limit_check(7, 8, &config)?;
 
         // Send one message first, so that all members learn the sender's current epoch. They would not wait
@@ -225,7 +225,7 @@ fn a_delivery_timeout_is_reported_once_if_the_sender_leaves() -> Checked {
 // Rule C2: persisting the seen set.
 #[test]
 fn delivery_is_blocked_while_the_disk_is_stalled() -> Checked {
-    let durable = BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::relay() };
+    let durable = with!(BroadcastConfig::relay(), persist_seen = PersistSeen::BeforeDelivery);
     let mut group = cluster_with_limit_check(11, 2, &config_with(durable))?;
     group.lan.sim.set_disk_delay(secs(3_600));
     group.broadcast_text(0, "x")?;
@@ -247,7 +247,7 @@ fn delivery_is_blocked_while_the_disk_is_stalled() -> Checked {
 #[cfg(any(clippy, not(debug_assertions)))]
 fn node_state_does_not_grow_with_message_count() -> Checked {
     for (name, broadcast) in presets() {
-        let small = BroadcastConfig { cache_bytes_max: 256 << 10, pending_bytes_max: 128 << 10, ..broadcast };
+        let small = with!(broadcast, cache_bytes_max = 256 << 10, pending_bytes_max = 128 << 10);
         let mut group = cluster_with_limit_check(1, 3, &config_with(small))?;
         let mut sizes = Vec::new();
         for _ in 0..4 {
@@ -297,13 +297,13 @@ fn large_messages_are_repaired_after_partition() -> Checked {
 
 #[test]
 fn rate_limited_repair_loses_no_message_silently() -> Checked {
-    let slow = BroadcastConfig {
-        order: Order::Origin,
-        cache_bytes_max: 256 << 10,
-        pending_bytes_max: 64 << 10,
-        rate_bytes_max: 192 << 10,
-        ..BroadcastConfig::relay()
-    };
+    let slow = with!(
+        BroadcastConfig::relay(),
+        order = Order::Origin,
+        cache_bytes_max = 256 << 10,
+        pending_bytes_max = 64 << 10,
+        rate_bytes_max = 192 << 10
+    );
     let (mut group, ids) = broadcast_during_partition(slow, 400, 1_000)?;
     group.lan.sim.run_for(secs(200))?;
 
@@ -355,8 +355,12 @@ fn messages_buffered_for_ordering_are_delivered_after_restart() -> Checked {
     for persist_seen in [PersistSeen::Every(millis(100)), PersistSeen::BeforeDelivery] {
         let order = Order::Origin;
         let history = History::Cached;
-        let config =
-            config_with(BroadcastConfig { order, history, persist_seen, ..BroadcastConfig::relay() });
+        let config = config_with(with!(
+            BroadcastConfig::relay(),
+            order = order,
+            history = history,
+            persist_seen = persist_seen
+        ));
         let mut group = cluster_with_limit_check(400, 5, &config)?;
         group.lan.sim.set_filter(Some(Filter::new(|passing| match passing.message {
             Message::Gossip(BroadcastMessage::Publish(publish)) => {
@@ -384,12 +388,12 @@ fn messages_buffered_for_ordering_are_delivered_after_restart() -> Checked {
 #[ignore = "long"]
 #[cfg(any(clippy, not(debug_assertions)))]
 fn cache_stays_within_its_limit_while_the_disk_fails() -> Checked {
-    let small = BroadcastConfig {
-        persist_seen: PersistSeen::BeforeDelivery,
-        cache_bytes_max: 256 << 10,
-        pending_bytes_max: 64 << 10,
-        ..BroadcastConfig::relay()
-    };
+    let small = with!(
+        BroadcastConfig::relay(),
+        persist_seen = PersistSeen::BeforeDelivery,
+        cache_bytes_max = 256 << 10,
+        pending_bytes_max = 64 << 10
+    );
     let mut group = cluster_with_limit_check(500, 4, &config_with(small))?;
 
     group.lan.sim.set_disk_fails(Index(1), true)?;
@@ -400,7 +404,7 @@ fn cache_stays_within_its_limit_while_the_disk_fails() -> Checked {
 
 #[test]
 fn payloads_larger_than_the_send_buffer_are_accepted_one_at_a_time() -> Checked {
-    let small = BroadcastConfig { pending_bytes_max: 32 << 10, ..BroadcastConfig::relay() };
+    let small = with!(BroadcastConfig::relay(), pending_bytes_max = 32 << 10);
     let mut group = cluster_with_limit_check(700, 3, &config_with(small))?;
     let id = group.broadcast_bytes(0, 60_000)?;
     assert!(group.submit(0, Broadcast::new("", vec![0; 60_000]))?.is_err(), "a second payload is rejected");
@@ -413,7 +417,7 @@ fn long_batch_interval_does_not_delay_other_messages() -> Checked {
     let mut group = cluster_with_limit_check(600, 5, &config_with(BroadcastConfig::collected()))?;
     for index in 0..5 {
         let first = Some(FirstPhase::Collect { every: secs(60) });
-        group.accepted(index, Broadcast { first, ..Broadcast::new("", "it may wait") })?;
+        group.accepted(index, with!(Broadcast::new("", "it may wait"), first = first))?;
         let id = group.broadcast_text(index, "at once")?;
         group.until_delivered(&[id], millis(500))?;
     }

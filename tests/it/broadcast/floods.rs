@@ -11,13 +11,13 @@ use super::group::{BroadcastCluster, config_with, presets};
 use crate::support::{Checked, ROUND_TRIP, millis, secs};
 
 fn with_small_limits(broadcast: BroadcastConfig) -> BroadcastConfig {
-    BroadcastConfig {
-        cache_bytes_max: 256 << 10,
-        pending_bytes_max: 64 << 10,
-        rate_bytes_max: 1 << 20,
-        lost_after: secs(3),
-        ..broadcast
-    }
+    with!(
+        broadcast,
+        cache_bytes_max = 256 << 10,
+        pending_bytes_max = 64 << 10,
+        rate_bytes_max = 1 << 20,
+        lost_after = secs(3)
+    )
 }
 
 /// Broadcasts from `senders` as fast as they accept messages. Returns the accepted messages and the number of
@@ -178,8 +178,7 @@ fn frequently_paused_member_loses_nothing_in_flood() -> Checked {
 #[ignore = "deep"]
 fn survivors_stay_within_resource_limits_after_a_crash_during_a_flood() -> Checked {
     // With the default cache, the flood would wait for the cache before it reached the limit on forward tasks.
-    let mut group =
-        low_latency_cluster(3, BroadcastConfig { cache_bytes_max: 32 << 20, ..BroadcastConfig::relay() })?;
+    let mut group = low_latency_cluster(3, with!(BroadcastConfig::relay(), cache_bytes_max = 32 << 20))?;
     let mut accepted = flood_from_first(&mut group, 8, 10)?;
     group.lan.sim.crash(Index(2))?;
     accepted.extend(flood_from_first(&mut group, 8, 300)?);
@@ -193,8 +192,7 @@ fn survivors_stay_within_resource_limits_after_a_crash_during_a_flood() -> Check
 #[test]
 #[ignore = "long"]
 fn small_messages_in_a_burst_are_batched_into_shared_datagrams() -> Checked {
-    let mut group =
-        BroadcastCluster::of(350, 6, BroadcastConfig { batch: millis(2), ..BroadcastConfig::relay() })?;
+    let mut group = BroadcastCluster::of(350, 6, with!(BroadcastConfig::relay(), batch = millis(2)))?;
     group.costs.clear();
     let ids: Vec<MessageId> =
         (0..100).map(|_| group.broadcast_text(0, "a small one")).collect::<Result<_, _>>()?;

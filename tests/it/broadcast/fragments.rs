@@ -105,7 +105,7 @@ fn oversized_payload_and_invalid_topic_are_rejected() -> Checked {
 fn a_member_with_a_smaller_mtu_can_retransmit_every_fragment() -> Checked {
     // The fragment size is a protocol constant, independent of the MTU (rule C8).
     let config = super::group::config_with(BroadcastConfig::relay());
-    let smaller = bruit_core::Config { mtu: 1_200, ..config.clone() };
+    let smaller = with!(config.clone(), mtu = 1_200);
     let mut lan = crate::support::Lan::mixed(353, &config.clone(), move |boot| {
         if boot.id.0 == 2 { smaller.clone() } else { config.clone() }
     })?;

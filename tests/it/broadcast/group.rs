@@ -92,7 +92,7 @@ pub(super) struct BroadcastCluster {
 }
 
 pub(super) fn config_with(broadcast: BroadcastConfig) -> Config {
-    Config { broadcast, ..lan() }
+    with!(lan(), broadcast = broadcast)
 }
 
 /// All presets with their names.

@@ -19,12 +19,7 @@ fn anti_entropy() -> BroadcastConfig {
     let bimodal = BroadcastConfig::bimodal();
     let Repair::Tell(rounds) = bimodal.repair else { panic!("bimodal multicast repairs by rounds") };
     let rounds = Rounds { beta: Ratio { of: 3, out_of: 10 }, period: millis(100), ..rounds };
-    BroadcastConfig {
-        first: FirstPhase::None,
-        repair: Repair::Tell(rounds),
-        request_delay: millis(1),
-        ..bimodal
-    }
+    with!(bimodal, first = FirstPhase::None, repair = Repair::Tell(rounds), request_delay = millis(1))
 }
 
 fn all_configs() -> impl Iterator<Item = (&'static str, BroadcastConfig)> {
@@ -212,7 +207,7 @@ fn members_and_joiners_converge_on_same_history() {
 
 /// Adds a joiner to five members that have sent twenty messages. The joiner must receive `expected` messages.
 fn check_late_joiner(name: &str, broadcast: &BroadcastConfig, history: History, expected: usize) -> Checked {
-    let mut group = BroadcastCluster::of(302, 5, BroadcastConfig { history, ..broadcast.clone() })?;
+    let mut group = BroadcastCluster::of(302, 5, with!(broadcast.clone(), history = history))?;
     let mut ids = Vec::new();
     for number in 0..4 {
         ids.push(group.broadcast_text(number, "the first")?);
@@ -252,7 +247,7 @@ fn history_setting_decides_whether_joiner_receives_cached_messages() -> Checked 
 #[cfg(any(clippy, not(debug_assertions)))]
 fn per_sender_order_is_preserved_under_packet_loss() -> Checked {
     for (name, broadcast) in presets() {
-        let config = config_with(BroadcastConfig { order: Order::Origin, ..broadcast });
+        let config = config_with(with!(broadcast, order = Order::Origin));
         let mut group = BroadcastCluster::configured(303, 6, &config)?;
         group.lan.sim.set_network(NetworkConfig::uniform(link().with_loss(80_000)))?;
 

@@ -199,7 +199,7 @@ fn request_to_forward_is_ignored_if_its_source_address_is_unvalidated() {
 // Rule C12: forged requests to forward a broadcast have a bounded cost.
 #[test]
 fn repair_responses_use_at_most_quarter_of_rate_limit() {
-    let mut bench = pair(BroadcastConfig { rate_bytes_max: 1 << 20, ..BroadcastConfig::bimodal() });
+    let mut bench = pair(with!(BroadcastConfig::bimodal(), rate_bytes_max = 1 << 20));
     let body = request(&encode_run(1, epoch(1), 1, 50));
     let bytes = forge::raw(&header(bench.node(2)), &body);
     for _ in 0..100 {
@@ -246,7 +246,7 @@ fn out_of_range_numbers_and_unknown_epochs_are_ignored() {
 #[test]
 fn a_forged_sequence_number_does_not_block_later_messages() {
     for order in [Order::Arrival, Order::Origin] {
-        let config = BroadcastConfig { lost_after: secs(2), order, ..BroadcastConfig::relay() };
+        let config = with!(BroadcastConfig::relay(), lost_after = secs(2), order = order);
         let mut bench = pair(config);
         let far_ahead = state(PURPOSE_ANNOUNCE, 2, epoch(2), 1 << 40);
         bench.datagram(1, virtual_addr(2), &forge::raw(&header(bench.node(2)), &far_ahead));
@@ -304,7 +304,7 @@ fn replayed_publish_causes_no_delivery_or_response() {
 
 #[test]
 fn a_node_eventually_stops_requesting_messages_that_never_existed() {
-    let config = BroadcastConfig { lost_after: secs(2), ..BroadcastConfig::relay() };
+    let config = with!(BroadcastConfig::relay(), lost_after = secs(2));
     let mut bench = pair(config);
     bench.dispatch(2, Event::Command(Command::Broadcast(Broadcast::new("", "true"))));
     let far_ahead = state(PURPOSE_ANNOUNCE, 2, epoch(2), 1 << 60);

@@ -77,12 +77,12 @@ fn last_message_of_a_crashed_sender_arrives_after_a_partition() -> Checked {
 #[ignore = "long"]
 #[cfg(any(clippy, not(debug_assertions)))]
 fn evicted_last_message_is_reported_as_lost() -> Checked {
-    let small = BroadcastConfig {
-        cache_bytes_max: 256 << 10,
-        pending_bytes_max: 128 << 10,
-        lost_after: secs(5),
-        ..BroadcastConfig::bimodal()
-    };
+    let small = with!(
+        BroadcastConfig::bimodal(),
+        cache_bytes_max = 256 << 10,
+        pending_bytes_max = 128 << 10,
+        lost_after = secs(5)
+    );
     let mut group = BroadcastCluster::of(322, 6, small)?;
     let first = group.broadcast_text(0, "the first")?;
     group.until_delivered(&[first], secs(10))?;
@@ -108,12 +108,12 @@ fn evicted_last_message_is_reported_as_lost() -> Checked {
 #[cfg(any(clippy, not(debug_assertions)))]
 fn oldest_messages_are_reported_as_lost_when_the_cache_is_too_small() -> Checked {
     for (name, broadcast) in presets() {
-        let small = BroadcastConfig {
-            cache_bytes_max: 256 << 10,
-            pending_bytes_max: 128 << 10,
-            lost_after: secs(3),
-            ..broadcast
-        };
+        let small = with!(
+            broadcast,
+            cache_bytes_max = 256 << 10,
+            pending_bytes_max = 128 << 10,
+            lost_after = secs(3)
+        );
         let mut group = BroadcastCluster::of(323, 5, small)?;
         let first = group.broadcast_text(0, "before")?;
         group.until_delivered(&[first], secs(10))?;
@@ -175,11 +175,11 @@ fn all_messages_are_delivered_at_25_percent_loss() -> Checked {
 #[ignore = "long"]
 #[cfg(any(clippy, not(debug_assertions)))]
 fn anti_entropy_on_sequence_numbers_is_enough_to_deliver_messages() -> Checked {
-    let marks = BroadcastConfig {
-        first: bruit_core::broadcast::FirstPhase::None,
-        repair: Repair::None,
-        ..BroadcastConfig::relay()
-    };
+    let marks = with!(
+        BroadcastConfig::relay(),
+        first = bruit_core::broadcast::FirstPhase::None,
+        repair = Repair::None
+    );
     let mut group = BroadcastCluster::of(325, 16, marks)?;
 
     let ids: Vec<MessageId> =
@@ -193,7 +193,7 @@ fn anti_entropy_on_sequence_numbers_is_enough_to_deliver_messages() -> Checked {
 #[ignore = "long"]
 #[cfg(any(clippy, not(debug_assertions)))]
 fn unanswered_requests_do_not_mark_message_lost() -> Checked {
-    let short_timeout = BroadcastConfig { lost_after: secs(3), ..BroadcastConfig::relay() };
+    let short_timeout = with!(BroadcastConfig::relay(), lost_after = secs(3));
     let mut group = BroadcastCluster::of(326, 5, short_timeout)?;
     let partition = group.lan.sim.partition(&Partition::Split { groups: vec![vec![Index(4)]] })?;
     let missed = group.broadcast_text(0, "missed")?;
@@ -219,7 +219,7 @@ fn unanswered_requests_do_not_mark_message_lost() -> Checked {
 fn multicast_reaches_all_members_with_one_datagram() -> Checked {
     let address = "239.7.5.69:7569".parse().expect("an address");
     let first = bruit_core::broadcast::FirstPhase::Multicast { group: Some(address) };
-    let mut group = BroadcastCluster::of(327, 10, BroadcastConfig { first, ..BroadcastConfig::bimodal() })?;
+    let mut group = BroadcastCluster::of(327, 10, with!(BroadcastConfig::bimodal(), first = first))?;
     group.lan.sim.run_for(secs(5))?;
 
     let copies = group.lan.sim.cluster().counters().fanned_out;

@@ -13,7 +13,7 @@ use crate::support::{Capture, Checked, link, millis, secs};
 /// Returns the push preset without its periodic repair rounds. Anti-entropy still compares each sender's
 /// highest sequence number.
 fn push_only() -> BroadcastConfig {
-    BroadcastConfig { repair: Repair::None, ..BroadcastConfig::push_ack() }
+    with!(BroadcastConfig::push_ack(), repair = Repair::None)
 }
 
 /// Returns a pair for each `Pushed` notice: how many members acknowledged, and how many were contacted.

@@ -11,13 +11,13 @@ use crate::support::{Checked, millis, secs};
 
 /// Returns settings whose cache fits four messages of the maximum size.
 fn with_small_caches(order: Order) -> BroadcastConfig {
-    BroadcastConfig {
-        order,
-        cache_bytes_max: 256 << 10,
-        pending_bytes_max: 128 << 10,
-        lost_after: secs(5),
-        ..BroadcastConfig::relay()
-    }
+    with!(
+        BroadcastConfig::relay(),
+        order = order,
+        cache_bytes_max = 256 << 10,
+        pending_bytes_max = 128 << 10,
+        lost_after = secs(5)
+    )
 }
 
 fn group(seed: u64, members: u32, config: &Config) -> Result<BroadcastCluster, Violation> {
@@ -56,7 +56,7 @@ fn missed_broadcast_is_reported_lost_even_if_one_link_is_broken() -> Checked {
 #[cfg(any(clippy, not(debug_assertions)))]
 fn loss_is_reported_when_round_trip_exceeds_request_timeout() -> Checked {
     for (round_trip_ms, order) in [(100, Order::Arrival), (350, Order::Origin), (450, Order::Arrival)] {
-        let config = Config { broadcast: with_small_caches(order), ..Config::wan("test") };
+        let config = with!(Config::wan("test"), broadcast = with_small_caches(order));
         let mut group = group(22, 8, &config)?;
         let delay = Delay::Constant(millis(round_trip_ms / 2));
         group.lan.sim.set_network(NetworkConfig::uniform(Link::with_delay(delay)))?;
@@ -95,7 +95,7 @@ fn a_full_reorder_buffer_still_accepts_the_next_expected_message() -> Checked {
 #[cfg(any(clippy, not(debug_assertions)))]
 fn delivery_report_lists_a_member_with_a_failed_disk_as_missing() -> Checked {
     for (name, preset) in presets() {
-        let config = config_with(BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..preset });
+        let config = config_with(with!(preset, persist_seen = PersistSeen::BeforeDelivery));
         let mut group = group(25, 5, &config)?;
         let sent = |group: &BroadcastCluster| {
             (0..5).map(|index| group.lan.node(index).stats().datagrams_sent).sum::<u64>()
@@ -129,7 +129,7 @@ fn delivery_report_lists_a_member_with_a_failed_disk_as_missing() -> Checked {
 #[cfg(any(clippy, not(debug_assertions)))]
 fn sender_respects_rate_limit() -> Checked {
     let rate = 1 << 16;
-    let broadcast = BroadcastConfig { rate_bytes_max: rate, ..BroadcastConfig::bimodal() };
+    let broadcast = with!(BroadcastConfig::bimodal(), rate_bytes_max = rate);
     let mut group = group(28, 12, &config_with(broadcast))?;
 
     let before = group.lan.node(0).stats().bytes_sent;

@@ -124,7 +124,7 @@ fn kv_write_is_forwarded_around_undetected_broken_link() -> Checked {
 /// Broadcasts 40 messages in three zones of eight members. Returns the cross-zone payload bytes and the
 /// redundancy.
 fn cross_zone_traffic(seed: u64, prefer_zone: bool) -> Result<(u64, f64), Violation> {
-    let config: Config = config_with(BroadcastConfig { prefer_zone, ..BroadcastConfig::relay() });
+    let config: Config = config_with(with!(BroadcastConfig::relay(), prefer_zone = prefer_zone));
     let mut group = BroadcastCluster::empty(seed, &config)?;
     for index in 0..24 {
         group.lan.sim.spawn(Spawn::new().zone(format!("zone-{}", index % 3)))?;

@@ -17,7 +17,7 @@ fn deliveries_after_restart(
     broadcast: BroadcastConfig,
     memory: Memory,
 ) -> Result<Vec<usize>, bruit_sim::Violation> {
-    let mut group = BroadcastCluster::of(330, 5, BroadcastConfig { history: History::Cached, ..broadcast })?;
+    let mut group = BroadcastCluster::of(330, 5, with!(broadcast, history = History::Cached))?;
     let mut ids = Vec::new();
     for number in 0..10 {
         ids.push(group.broadcast_text(number % 3, &format!("m{number}"))?);
@@ -47,7 +47,7 @@ fn persisting_delivered_ids_prevents_redelivery_after_a_restart() -> Checked {
     for (name, broadcast) in presets() {
         for persist_seen in [PersistSeen::BeforeDelivery, PersistSeen::Every(millis(500))] {
             for order in [Order::Arrival, Order::Origin] {
-                let broadcast = BroadcastConfig { persist_seen, order, ..broadcast.clone() };
+                let broadcast = with!(broadcast.clone(), persist_seen = persist_seen, order = order);
                 let times = deliveries_after_restart(broadcast, Memory::Disk)?;
                 assert_eq!(times, [1; 10], "{name}, {persist_seen:?}, {order:?}");
             }
@@ -61,9 +61,9 @@ fn persisting_delivered_ids_prevents_redelivery_after_a_restart() -> Checked {
 fn messages_are_redelivered_if_their_ids_were_not_persisted() -> Checked {
     // This is the negative control for the previous test. A member that does not persist the ids of delivered
     // messages delivers them again.
-    let never = BroadcastConfig { persist_seen: PersistSeen::Never, ..BroadcastConfig::relay() };
+    let never = with!(BroadcastConfig::relay(), persist_seen = PersistSeen::Never);
     assert_eq!(deliveries_after_restart(never, Memory::Disk)?, [2; 10]);
-    let wiped = BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::relay() };
+    let wiped = with!(BroadcastConfig::relay(), persist_seen = PersistSeen::BeforeDelivery);
     assert_eq!(deliveries_after_restart(wiped, Memory::Amnesia)?, [2; 10]);
     Ok(())
 }
@@ -71,7 +71,7 @@ fn messages_are_redelivered_if_their_ids_were_not_persisted() -> Checked {
 #[test]
 #[ignore = "deep"]
 fn crash_between_persisting_and_delivering_causes_no_duplicate() -> Checked {
-    let durable = BroadcastConfig { persist_seen: PersistSeen::BeforeDelivery, ..BroadcastConfig::relay() };
+    let durable = with!(BroadcastConfig::relay(), persist_seen = PersistSeen::BeforeDelivery);
     for number in 0..20 {
         let mut group = BroadcastCluster::of(340 + number, 4, durable.clone())?;
         group.lan.sim.set_disk_delay(millis(20));
@@ -171,7 +171,7 @@ fn fast_rolling_restart_reports_no_earlier_message_as_lost() -> Checked {
 #[test]
 #[ignore = "long"]
 fn rejoined_member_resumes_sending_and_receiving() -> Checked {
-    let cached = BroadcastConfig { history: History::Cached, ..BroadcastConfig::relay() };
+    let cached = with!(BroadcastConfig::relay(), history = History::Cached);
     let mut group = BroadcastCluster::of(332, 5, cached)?;
     let before = group.broadcast_text(3, "before")?;
     group.until_delivered(&[before], secs(5))?;

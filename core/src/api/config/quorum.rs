@@ -11,6 +11,7 @@ use crate::api::error::ConfigError;
 /// share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default = "QuorumConfig::standard", deny_unknown_fields)]
+#[non_exhaustive]
 pub struct QuorumConfig {
     /// The grace period after a node loses its quorum, before its state becomes `NotInQuorum`. Above zero, at
     /// most one day.

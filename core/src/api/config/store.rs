@@ -13,6 +13,7 @@ const SECONDS_PER_DAY: u64 = 24 * 3_600;
 /// settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default = "StoreConfig::standard", deny_unknown_fields)]
+#[non_exhaustive]
 pub struct StoreConfig {
     /// The size limit in bytes for each member map, and separately for the KV store. 1 KiB to 1 GiB.
     /// **Shared.**

@@ -83,18 +83,13 @@ impl Cluster {
     }
 
     fn without_trusted_disks() -> Self {
-        let mut cluster = Self::unused(|lan| lan.extended.registers.trust_disk = false);
+        let mut cluster = Self::unused(|lan| lan.configure(|config| config.registers.trust_disk = false));
         cluster.put("first");
         cluster
     }
 
     fn start(&mut self, id: u64, adapt: fn(Node) -> Node) {
-        let node = Node::new_extended(
-            self.lan.boot_from_disk(id),
-            config(),
-            self.lan.extended.clone(),
-            self.lan.now,
-        );
+        let node = Node::new(self.lan.boot_from_disk(id), self.lan.configured(config()), self.lan.now);
         self.lan.nodes.insert(id, adapt(node.expect("the slots are valid")));
         self.lan.notices.retain(|(member, _)| *member != id);
         self.lan.command(id, Command::Join { seeds: (1..=4).map(addr).collect() });

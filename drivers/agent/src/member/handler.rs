@@ -117,7 +117,9 @@ impl RequestHandler {
                 let payload =
                     payload.to_vec().ok_or_else(|| Refusal::invalid("the payload is not hexadecimal"))?;
                 let report = report_ms.map(Duration::from_millis);
-                self.broadcast(Broadcast { report, ..Broadcast::new(topic, payload) }, caller)
+                let mut broadcast = Broadcast::new(topic, payload);
+                broadcast.report = report;
+                self.broadcast(broadcast, caller)
             }
             Request::TopPing { id } => self.ping_without_logging(&id),
             Request::Top {} => Ok(Reply::Top(Box::new(self.top()))),

@@ -398,7 +398,7 @@ mod tests {
     fn text(args: &[&str], notice: Notice<'static>) -> String {
         let cli = Cli::parse_from([&["bruit", "agent", "--cluster", "shop"], args].concat());
         let CliCommand::Agent(args) = cli.subcommand else { panic!("expected the agent command") };
-        let (config, _) = config::load(&args.config, None).expect("valid");
+        let config = config::load(&args.config, None).expect("valid");
 
         let member = |id: NodeId| MemberDetails {
             name: format!("web-{}", id.0),

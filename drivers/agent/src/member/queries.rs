@@ -26,7 +26,8 @@ impl RequestHandler {
         let QueryView { name, payload, zone, tags, within_ms } = request;
         let payload = payload.to_vec().ok_or_else(|| Refusal::invalid("the payload is not hexadecimal"))?;
         let within = Duration::from_millis(within_ms);
-        let query = Query { name, payload, zone, tags, within };
+        let mut query = Query::new(name, payload).zone(zone).within(within);
+        query.tags = tags;
 
         let responses = match recipients {
             Some(names) => self.bruit.query_to(self.find_all(names)?, query),

@@ -102,12 +102,11 @@ impl WriteView {
 
         let value = self.value.map(|value| value.to_vec().ok_or("the value is not hexadecimal"));
         let expect = parse_expect(self.expect.as_deref())?;
-        Ok(Write {
-            key: self.key,
-            value: value.transpose().map_err(Refusal::invalid)?,
-            ttl: self.ttl_ms.map(Duration::from_millis),
-            expect,
-        })
+
+        let mut write = Write::delete(self.key).expect(expect);
+        write.value = value.transpose().map_err(Refusal::invalid)?;
+        write.ttl = self.ttl_ms.map(Duration::from_millis);
+        Ok(write)
     }
 }
 

@@ -5,7 +5,6 @@ use std::net::UdpSocket;
 use std::path::Path;
 use std::time::Duration;
 
-use bruit_udp::core::ExtendedConfig;
 use bruit_udp::{Bruit, Config};
 use tempfile::TempDir;
 
@@ -59,11 +58,10 @@ impl Hosts {
         config.membership.probe_timeout = Duration::from_millis(80);
         config.election.lease = LEASE;
         config.election.patience = LEASE / 8;
-        let mut extended = ExtendedConfig::default();
-        extended.registers.timeout = Some(REGISTER_TIMEOUT);
+        config.registers.timeout = Some(REGISTER_TIMEOUT);
 
         let builder = Bruit::builder(name, config).voters(VOTERS).persistent_voters(true);
-        let builder = builder.extended_config(extended).state_dir(self.dir.path().join(name).join("state"));
+        let builder = builder.state_dir(self.dir.path().join(name).join("state"));
         let (bruit, _) = builder.start(&self.addrs[name]).expect("the voter starts");
         bruit.join(self.addrs.values().map(String::as_str)).expect("the seeds are valid");
         self.running.insert(name.to_owned(), bruit);

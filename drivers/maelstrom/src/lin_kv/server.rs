@@ -113,7 +113,7 @@ fn access_kv(member: &mut Member, key: &str, access: Access, now: Time, out: &mu
         });
     };
 
-    match member.command(Command::Kv(vec![Write { expect, ..Write::put(key, value) }]), now, out) {
+    match member.command(Command::Kv(vec![Write::put(key, value).expect(expect)]), now, out) {
         Ok(_) => Outcome::Written,
         Err(Rejected::Conflict { .. }) => Outcome::Conflict,
         Err(rejected) => rejection_outcome(member.node(), &rejected),

@@ -151,8 +151,9 @@ pub(crate) fn a_broadcast_that_cannot_be_sent_is_rejected_with_the_reason(kinds:
 }
 
 pub(crate) fn no_accepted_broadcast_is_lost_when_the_send_queue_is_full(kinds: [DriverKind; 3]) {
-    let settings =
-        BroadcastConfig { rate_bytes_max: 1 << 18, pending_bytes_max: 1 << 15, ..config().broadcast };
+    let mut settings = config().broadcast;
+    settings.rate_bytes_max = 1 << 18;
+    settings.pending_bytes_max = 1 << 15;
     let [a, mut b, mut c] = cluster_of_three_with(kinds, &with_broadcast(settings));
 
     let mut accepted = Vec::new();
@@ -230,7 +231,9 @@ pub(crate) fn one_multicast_datagram_reaches_every_member(kinds: [DriverKind; 3]
 
     let first = FirstPhase::Multicast { group: Some(group) };
     // Without repair, only the multicast can deliver the broadcast this quickly.
-    let settings = BroadcastConfig { first, repair: Repair::None, ..BroadcastConfig::bimodal() };
+    let mut settings = BroadcastConfig::bimodal();
+    settings.first = first;
+    settings.repair = Repair::None;
     let [a, mut b, mut c] = cluster_of_three_with(kinds, &with_broadcast(settings));
 
     let (sender, traced) = channel();

@@ -26,11 +26,15 @@ enum Exit {
 /// Settings with which a restarted member soon finds the broadcasts of earlier boots.
 fn fast_repair() -> BroadcastConfig {
     // `History::Cached` lets a restarted member fetch the broadcasts that were sent before its restart.
-    BroadcastConfig { quiet_after: Duration::from_millis(50), history: History::Cached, ..config().broadcast }
+    let mut config = config().broadcast;
+    config.quiet_after = Duration::from_millis(50);
+    config.history = History::Cached;
+    config
 }
 
 fn settings(persist_seen: PersistSeen, dir: &Path) -> Options {
-    let broadcast = BroadcastConfig { persist_seen, ..fast_repair() };
+    let mut broadcast = fast_repair();
+    broadcast.persist_seen = persist_seen;
     Options { broadcast: Some(broadcast), state_dir: Some(dir.to_owned()), ..Options::default() }
 }
 

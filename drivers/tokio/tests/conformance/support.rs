@@ -87,11 +87,10 @@ macro_rules! builder {
             config.election.patience = *lease / 8;
         }
 
-        let mut extended = $driver::ExtendedConfig::default();
-        extended.registers.timeout = $options.register_timeout;
+        config.registers.timeout = $options.register_timeout;
 
         let transport = $options.transport.unwrap_or_else(crate::certificates::transport_of_scenario);
-        let mut builder = $driver::Builder::new($name, config).extended_config(extended).transport(transport);
+        let mut builder = $driver::Builder::new($name, config).transport(transport);
         if let Some((names, _)) = $options.voters {
             builder = builder.voters(names);
         }

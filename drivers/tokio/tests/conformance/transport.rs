@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bruit_driver::{KeyFile, Keys, new_key};
-use bruit_tokio::{BroadcastConfig, FirstPhase, MemberChange, MemoryNetwork, Socket, StartError, Waiting};
+use bruit_tokio::{FirstPhase, MemberChange, MemoryNetwork, Socket, StartError, Waiting};
 use tokio::sync::Notify;
 
 use crate::support::{DriverKind, Node, Options, TIMEOUT, config, on_either, until, wait_change};
@@ -92,8 +92,8 @@ pub(crate) fn custom_socket_rejects_multicast_and_mismatched_addresses([kind, ..
     }
 
     let group = "239.255.66.117:7947".parse().expect("an address");
-    let broadcast =
-        BroadcastConfig { first: FirstPhase::Multicast { group: Some(group) }, ..config().broadcast };
+    let mut broadcast = config().broadcast;
+    broadcast.first = FirstPhase::Multicast { group: Some(group) };
     for options in [
         Options { multicast: Some((group, None)), ..Options::default() },
         Options { broadcast: Some(broadcast), ..Options::default() },

@@ -124,7 +124,8 @@ mod tests {
     #[test]
     fn time_bounds_depend_on_the_configuration() {
         let bounds = |broadcast: BroadcastConfig, members, loss| {
-            let config = Config { broadcast, ..Config::lan("bounds") };
+            let mut config = Config::lan("bounds");
+            config.broadcast = broadcast;
             Bounds::new(&config, members, Duration::from_millis(20), loss).broadcast
         };
 
@@ -133,9 +134,11 @@ mod tests {
         assert!(relay.everywhere < bounds(BroadcastConfig::relay(), 100, 0).everywhere);
         assert!(relay.ask < bounds(BroadcastConfig::relay(), 10, 100_000).ask);
 
-        let late_repair = BroadcastConfig { quiet_after: Duration::from_secs(9), ..BroadcastConfig::relay() };
+        let mut late_repair = BroadcastConfig::relay();
+        late_repair.quiet_after = Duration::from_secs(9);
         assert!(relay.repair < bounds(late_repair, 10, 0).repair);
-        let slow = BroadcastConfig { rate_bytes_max: 1 << 16, ..BroadcastConfig::relay() };
+        let mut slow = BroadcastConfig::relay();
+        slow.rate_bytes_max = 1 << 16;
         assert_eq!(bounds(slow, 3, 0).transfer(1 << 15, 3), Duration::from_secs(4));
     }
 }

@@ -174,7 +174,7 @@ impl Check<CheckContext<'_>> for Order {
 mod tests {
     use crate::checks::tests::fixture::{Fixture, member};
     use bruit_core::MemberChange::{Down, Forgotten, Left, Refuted, Restarted, Suspected, Up, Updated};
-    use bruit_core::{Admission, Command, Member, MemberChange, MemberState, NodeId, Notice};
+    use bruit_core::{Admission, Command, MemberChange, MemberState, NodeId, Notice};
 
     fn history(changes: &[MemberChange]) -> Fixture {
         let mut history = Fixture::new(2, "CM11");
@@ -202,8 +202,9 @@ mod tests {
     fn changes(change: MemberChange, boot: u64, meta: &'static [u8]) -> Fixture {
         let mut history = history(&[Up]);
         let state = if change == Suspected { MemberState::Suspect } else { MemberState::Alive };
-        let up = member(2, 0, state);
-        let member = Member { boot: up.boot + boot, meta: meta.into(), ..up };
+        let mut member = member(2, 0, state);
+        member.boot += boot;
+        member.meta = meta.into();
         history.notices(0, &Notice::Member { change, member });
         history
     }

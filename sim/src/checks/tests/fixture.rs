@@ -11,7 +11,7 @@ use bruit_core::quorum::{Roster, RosterChange, Seat};
 use bruit_core::wire::{Alive, Message, Record};
 use bruit_core::{
     Answer, Boot, Command, Config, ElectionMode, Event, Incarnation, Member, MemberChange, MemberState,
-    MessageId, Node, NodeId, Notice, Rejected, Slot, Tags, Time, Version, Write,
+    MessageId, Node, NodeId, Notice, Rejected, Slot, Time, Version, Write,
     broadcast::{Mark, Usage},
     virtual_addr,
 };
@@ -223,19 +223,11 @@ pub(crate) const fn incarnation(epoch: u64, counter: u32) -> Incarnation {
 
 /// Returns a member with this id, whose incarnation has epoch 1 and this counter.
 pub(crate) fn member(id: u64, counter: u32, state: MemberState) -> Member<'static> {
-    Member {
-        id: NodeId(id),
-        name: Cow::Owned(format!("n{id}")),
-        addr: virtual_addr(id),
-        zone: Cow::Borrowed(""),
-        meta: Cow::Borrowed(&[]),
-        tags: Tags::default(),
-        incarnation: incarnation(1, counter),
-        boot: node(id, 1, config()).boot(),
-        protocol: (1, 1),
-        state,
-        route: bruit_core::Route::default(),
-    }
+    let node = node(id, 1, config());
+    let mut member = node.member(NodeId(id)).expect("a node knows itself").into_owned();
+    member.incarnation = incarnation(1, counter);
+    member.state = state;
+    member
 }
 
 impl Fixture {

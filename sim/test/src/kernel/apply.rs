@@ -86,7 +86,9 @@ impl<P: Process> Sim<P> {
                 let payload = text.as_ref().map(|text| text.clone().into_bytes());
                 let payload = payload.unwrap_or_else(|| self.generate_payload(node, bytes as usize));
                 let first = None;
-                let broadcast = Broadcast { topic: topic.clone(), payload, report, first };
+                let mut broadcast = Broadcast::new(topic.clone(), payload);
+                broadcast.report = report;
+                broadcast.first = first;
                 self.command(node, Command::Broadcast(broadcast))
             }),
             Op::Write { node, key, count, bytes, ttl } => {
@@ -361,8 +363,10 @@ impl<P: Process> Sim<P> {
         expect: Expect,
     ) -> Vec<Write> {
         let write = |key| {
-            let value = (bytes > 0).then(|| self.generate_payload(node, bytes as usize));
-            Write { key, value, ttl, expect }
+            let mut write = Write::delete(key).expect(expect);
+            write.value = (bytes > 0).then(|| self.generate_payload(node, bytes as usize));
+            write.ttl = ttl;
+            write
         };
         keys.map(write).collect()
     }

@@ -3,8 +3,6 @@
 
 use core::time::Duration;
 
-use bruit_core::BroadcastConfig;
-
 use crate::faults::{DELAY, Plan, Preset};
 use crate::kernel::{Memory, Op, Release};
 use crate::network::{Delay, InFlight, Link, Loss, NetworkConfig, Partition, Reorder};
@@ -53,7 +51,8 @@ pub(super) fn network(config: &NetworkConfig) -> Vec<NetworkConfig> {
 /// Returns one candidate for each non-default member setting, with that setting reset.
 pub(super) fn plan(plan: &Plan) -> Vec<Plan> {
     let defaults = Preset::Lan.config("sim").broadcast;
-    let simple = BroadcastConfig { first: defaults.first, ..plan.broadcast.clone() };
+    let mut simple = plan.broadcast.clone();
+    simple.first = defaults.first;
     let mut candidates = vec![
         Plan { preset: Preset::Lan, ..plan.clone() },
         Plan { broadcast: defaults, ..plan.clone() },

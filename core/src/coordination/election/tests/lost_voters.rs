@@ -45,7 +45,7 @@ impl Lan {
     }
 
     fn grown_with_confirmation() -> Self {
-        Self::grown(|lan| lan.extended.election.confirm_roster = true)
+        Self::grown(|lan| lan.configure(|config| config.election.confirm_roster = true))
     }
 
     /// Returns only the wiped voter 2. Its roster is unconfirmed, and came from voter 1, which has crashed.
@@ -157,7 +157,7 @@ fn roster_from_before_the_leases_needs_a_confirmation_too() {
     lan.run(3_000);
 
     lan.confirms_all_writes = true;
-    lan.extended.election.confirm_roster = true;
+    lan.configure(|config| config.election.confirm_roster = true);
     lan.stored.retain(|(id, ..)| *id != 1);
     lan.restart_durably(&[1, 2]);
     assert_eq!(lan.leaders(), []);
@@ -241,7 +241,7 @@ fn member_without_the_setting_confirms_the_roster_that_it_forces() {
     let mut lan = Lan::grown_with_confirmation();
     lan.stored.retain(|(id, ..)| ![1, 2].contains(id));
     lan.restart_durably(&[1, 2]);
-    lan.extended.election.confirm_roster = false;
+    lan.configure(|config| config.election.confirm_roster = false);
     lan.restart_durably(&[4]);
     assert_eq!(lan.leaders().len(), 0);
 

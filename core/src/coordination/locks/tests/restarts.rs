@@ -35,7 +35,7 @@ impl Lan {
     fn trusting_disks() -> Self {
         let mut lan = Self::new(0);
         lan.confirms_all_writes = true;
-        lan.extended.election.trust_disk = true;
+        lan.configure(|config| config.election.trust_disk = true);
         lan
     }
 
@@ -59,7 +59,7 @@ impl Lan {
 
     fn start_voting_with(&mut self, config: Config, boot: Boot, first: Option<Command>) {
         let id = boot.id.0;
-        let node = Node::new_extended(boot, config, self.extended.clone(), self.now);
+        let node = Node::new(boot, self.configured(config), self.now);
         self.nodes.insert(id, node.expect("a valid configuration"));
 
         let join = Command::Join { seeds: VOTERS.map(addr).into() };
@@ -119,7 +119,7 @@ fn majority_of_founders_grants_locks_without_the_third_voter() {
 #[test]
 fn voters_of_a_manual_roster_wait_and_report_it() {
     let mut lan = Lan::trusting_disks();
-    lan.extended.election.confirm_roster = true;
+    lan.configure(|config| config.election.confirm_roster = true);
     for id in VOTERS {
         lan.start(boot(id, 1), &config());
     }
@@ -219,7 +219,7 @@ fn voters_that_stop_together_release_their_locks_and_resume_at_once() {
 // Rule E25.
 #[test]
 fn saved_votes_need_the_setting_and_an_unused_disk() {
-    let without_setting = |lan: &mut Lan| lan.extended.election.trust_disk = false;
+    let without_setting = |lan: &mut Lan| lan.configure(|config| config.election.trust_disk = false);
     let after_a_crash = |lan: &mut Lan| {
         lan.restart_from_disk(&VOTERS);
         lan.run(2_000);

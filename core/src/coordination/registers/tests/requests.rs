@@ -5,7 +5,6 @@ use std::vec::Vec;
 
 use super::{Cluster, RegisterResult, config, node_ids, roster_of, unavailable};
 use crate::api::command::{Command, Expect};
-use crate::api::config::ExtendedConfig;
 use crate::api::error::{Field, Rejected};
 use crate::base::id::Slot;
 use crate::base::limits::{REGISTER_BYTES_MAX, REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX};
@@ -119,7 +118,7 @@ fn too_many_concurrent_register_requests_are_refused() {
 
 #[test]
 fn full_table_refuses_only_writes_that_need_more_space() {
-    let mut cluster = Cluster::unused(|lan| lan.extended.registers.quota_bytes = 32);
+    let mut cluster = Cluster::unused(|lan| lan.configure(|config| config.registers.quota_bytes = 32));
     cluster.put("first");
 
     let result = cluster.request(RegisterRequest::put("key", "second"));
@@ -131,11 +130,11 @@ fn full_table_refuses_only_writes_that_need_more_space() {
 
 #[test]
 fn register_quota_above_its_limit_is_refused() {
-    let mut extended = ExtendedConfig::default();
-    assert_eq!(extended.validate(&config()), Ok(()));
+    let mut config = config();
+    assert_eq!(config.validate(), Ok(()));
 
-    extended.registers.quota_bytes = REGISTERS_QUOTA_MAX + 1;
-    assert!(extended.validate(&config()).is_err());
+    config.registers.quota_bytes = REGISTERS_QUOTA_MAX + 1;
+    assert!(config.validate().is_err());
 }
 
 // Rule I8.
@@ -196,7 +195,9 @@ fn request_passes_a_broken_link_while_no_probe_succeeds() {
 
 #[test]
 fn stale_round_trip_leaves_time_for_several_attempts() {
-    let mut cluster = Cluster::unused(|lan| lan.extended.registers.timeout = Some(Duration::from_secs(1)));
+    let mut cluster = Cluster::unused(|lan| {
+        lan.configure(|config| config.registers.timeout = Some(Duration::from_secs(1)))
+    });
     cluster.put("first");
     cluster.lan.delay = Duration::from_millis(600);
     cluster.lan.run(30_000);
@@ -214,7 +215,7 @@ fn stale_round_trip_leaves_time_for_several_attempts() {
 fn lost_result_is_not_repeated_after_its_generation_was_archived() {
     // Members 1 and 3 are the sole voters of two clusters, and members 2 and 4 are their clients.
     let mut cluster = Cluster { lan: Lan::new(0) };
-    cluster.lan.extended.registers.timeout = Some(Duration::from_secs(60));
+    cluster.lan.configure(|config| config.registers.timeout = Some(Duration::from_secs(60)));
     cluster.lan.side = [(3, 1), (4, 1)].into();
     for id in 1..=4 {
         cluster.start(id, |node| node);

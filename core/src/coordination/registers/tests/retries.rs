@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 use std::vec::Vec;
 
-use crate::api::config::ExtendedConfig;
+use crate::api::config::RegistersConfig;
 use crate::api::generation::Generation;
 use crate::base::id::NodeId;
 use crate::base::rng::{Rng, Stream};
@@ -81,7 +81,7 @@ pub(super) fn with_env(secs: u64, call: impl FnOnce(&mut Env<'_>)) -> Output {
         voters: &[NodeId(1), LEADER, NodeId(3)],
         is_in_use: true,
         directory: &AllLive,
-        settings: &ExtendedConfig::default().registers,
+        settings: &RegistersConfig::default(),
         limits: &Limits::DEFAULT,
         request_timeout: REQUEST_TIMEOUT,
         lease_duration: REQUEST_TIMEOUT / 2,

@@ -118,7 +118,7 @@ fn blank_voters_give_a_silent_seed_one_probe_interval() {
     for (seeds, early_creator) in [(&[1, 2, 3][..], Some(1)), (&[1, 2, 3, 4], None)] {
         let mut lan = Lan::new(0);
         lan.confirms_all_writes = true;
-        lan.extended.election.trust_disk = true;
+        lan.configure(|config| config.election.trust_disk = true);
         for id in 1..=3 {
             lan.start_with_seeds(id, boot(id, 1), &config, seeds);
             lan.command(id, Command::NameVoters(named_voters(&[1, 2, 3])));

@@ -183,7 +183,9 @@ fn link_local_addresses_keep_their_scope() {
     let dir = tempfile::tempdir().expect("a directory");
     let addr = "[fe80::1%3]:7000".parse().expect("an address");
     // Write two segments, so that the replay must carry the scope ids into the second segment.
-    write_with_peer(dir.path(), Boot { addr, ..boot(5) }, "[fe80::2%3]:7001", 200);
+    let mut boot = boot(5);
+    boot.addr = addr;
+    write_with_peer(dir.path(), boot, "[fe80::2%3]:7001", 200);
 
     let mut scopes = std::collections::BTreeSet::new();
     let report = replay(dir.path(), |step| {

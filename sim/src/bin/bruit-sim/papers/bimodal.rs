@@ -56,16 +56,16 @@ fn config(case: &Case) -> Config {
         rounds: case.rounds,
     };
 
-    let broadcast = BroadcastConfig {
-        first: if case.multicast { FirstPhase::Multicast { group: None } } else { FirstPhase::None },
-        repair: Repair::Tell(rounds),
-        request_delay: Duration::from_millis(1),
-        request_timeout: PERIOD / 2,
-        quiet_after: day,
-        lost_after: day,
-        ..BroadcastConfig::bimodal()
-    };
-    Config { broadcast, ..Config::lan("bimodal") }
+    let mut broadcast = BroadcastConfig::bimodal();
+    broadcast.first = if case.multicast { FirstPhase::Multicast { group: None } } else { FirstPhase::None };
+    broadcast.repair = Repair::Tell(rounds);
+    broadcast.request_delay = Duration::from_millis(1);
+    broadcast.request_timeout = PERIOD / 2;
+    broadcast.quiet_after = day;
+    broadcast.lost_after = day;
+    let mut config = Config::lan("bimodal");
+    config.broadcast = broadcast;
+    config
 }
 
 fn model(case: &Case, members: u32) -> Model {

@@ -45,7 +45,9 @@ fn constant_delay() -> NetworkConfig {
 }
 
 fn config(broadcast: BroadcastConfig) -> Config {
-    Config { broadcast, ..Config::lan("broadcast") }
+    let mut config = Config::lan("broadcast");
+    config.broadcast = broadcast;
+    config
 }
 
 const fn workload(warm_up: usize, messages: usize, one_origin: bool) -> Workload {
@@ -154,7 +156,9 @@ fn zones(options: &Options) -> Vec<Row> {
     let mut jobs = Vec::new();
     for (name, preset) in presets {
         for prefer_zone in [false, true] {
-            jobs.push((name, BroadcastConfig { prefer_zone, ..preset.clone() }));
+            let mut broadcast = preset.clone();
+            broadcast.prefer_zone = prefer_zone;
+            jobs.push((name, broadcast));
         }
     }
 

@@ -94,7 +94,10 @@ fn blocking_sender(schedule: &PauseSchedule, rate: u32, window: usize) -> Throug
 }
 
 fn protocols() -> [(&'static str, BroadcastConfig); 2] {
-    let unlimited = |broadcast| BroadcastConfig { rate_bytes_max: u32::MAX - 1, ..broadcast };
+    let unlimited = |mut broadcast: BroadcastConfig| {
+        broadcast.rate_bytes_max = u32::MAX - 1;
+        broadcast
+    };
     [
         (COLUMN_NAMES[0], unlimited(BroadcastConfig::bimodal())),
         (COLUMN_NAMES[1], unlimited(BroadcastConfig::relay())),
@@ -187,7 +190,8 @@ fn measure(seed: u64, members: u32, rate: u32, seconds: usize, broadcast: &Broad
     let perturbed = members / 4;
     let schedule = PauseSchedule::new(seed, perturbed, seconds);
 
-    let config = Config { broadcast: broadcast.clone(), ..Config::lan("perturbed") };
+    let mut config = Config::lan("perturbed");
+    config.broadcast = broadcast.clone();
     let mut sim = recorder::cluster(seed, members, &config, 0);
     let delay = Delay::Uniform { min: Duration::from_millis(1), max: Duration::from_millis(10) };
     sim.set_network(NetworkConfig::uniform(Link::with_delay(delay))).expect(NO_CHECKS);

@@ -30,7 +30,7 @@ impl Cluster {
         let mut config = config(ElectionMode::Lease);
         config.election.durable = true;
         let boot = self.lan.boot_from_disk(id);
-        let node = Node::with_layers(Layers::ALL, boot, config, self.lan.extended.clone(), self.lan.now);
+        let node = Node::with_layers(Layers::ALL, boot, self.lan.configured(config), self.lan.now);
 
         self.lan.nodes.insert(
             id,
@@ -138,7 +138,7 @@ fn voters_without_directories_may_increase_their_lease_but_not_reduce_it() {
     let standard = config(ElectionMode::Lease).election.lease;
     for (before, after) in [(standard, FAST_LEASE), (FAST_LEASE, standard)] {
         let mut cluster = Cluster::stopped(3);
-        cluster.lan.extended = ExtendedConfig::default();
+        cluster.lan.overrides.clear();
         for (ids, lease) in [(1..=3, before), (1..=1, after)] {
             cluster.lan.stored.clear();
             cluster.start(ids, |start| {

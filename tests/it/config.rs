@@ -1,38 +1,18 @@
-//! An `ExtendedConfig` reaches the node through both builders and through the simulator.
+//! Settings reach the nodes of the simulator, and a `Config` can be deserialised.
 
 use core::cell::RefCell;
 use core::time::Duration;
 use std::rc::Rc;
 
-use bruit_core::{Config, ExtendedConfig, Node};
+use bruit_core::{Config, Node};
 use bruit_sim::faults::trial::Verdict;
 use bruit_sim::scenario::{self, Scenario};
 use bruit_sim::{App, Check, Cluster, Happening, Violation};
 
 const LEASE_TERM: Duration = Duration::from_secs(1);
 
-fn extended() -> ExtendedConfig {
-    let mut extended = ExtendedConfig::default();
-    extended.election.lease_term = Some(LEASE_TERM);
-    extended
-}
-
 const fn term(node: &Node) -> Option<Duration> {
-    node.extended_config().election.lease_term
-}
-
-#[test]
-fn blocking_builder_passes_the_settings_to_the_node() {
-    let builder = bruit_udp::Builder::new("a", Config::lan("test")).extended_config(extended());
-    let (bruit, _notices) = builder.start("127.0.0.1:0").expect("the node starts");
-    assert_eq!(bruit.read(term), Some(LEASE_TERM));
-}
-
-#[tokio::test]
-async fn tokio_builder_passes_the_settings_to_the_node() {
-    let builder = bruit_tokio::Builder::new("a", Config::lan("test")).extended_config(extended());
-    let (bruit, _notices) = builder.start("127.0.0.1:0").await.expect("the node starts");
-    assert_eq!(bruit.read(term), Some(LEASE_TERM));
+    node.config().election.lease_term
 }
 
 #[test]
@@ -41,10 +21,13 @@ fn application_test_harness_forwards_the_settings_to_its_nodes() {
     struct IdleApp;
     impl App for IdleApp {}
 
+    let mut config = Config::lan("test");
+    config.election.lease_term = Some(LEASE_TERM);
+
     bruit_sim::check(|| IdleApp)
         .nodes(1..=1)
         .seeds(0..1)
-        .extended_config(extended())
+        .config(config)
         .finally("the term", |cluster| cluster.nodes().any(|(_, node)| term(node) == Some(LEASE_TERM)))
         .run();
 }
