@@ -2,6 +2,7 @@
 
 pub(crate) mod action;
 pub(crate) mod admin;
+pub(crate) mod archive;
 pub(crate) mod boot;
 pub(crate) mod command;
 pub(crate) mod config;

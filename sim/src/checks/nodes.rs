@@ -12,6 +12,7 @@ use crate::base::{Index, MILLION};
 use crate::kernel::{Cluster, have_equal_kv};
 use crate::network::{Counters, Link, Loss};
 use crate::process::{Process, Status};
+use bruit_test::internal::Archive;
 use bruit_test::internal::Topology;
 
 /// The cluster state that checks inspect in addition to trace events.
@@ -101,6 +102,11 @@ pub trait Nodes {
     }
     /// Returns the durable content of each slot of a process; `None` if disks are not simulated.
     fn disk(&self, index: Index) -> Option<Vec<(Slot, Vec<u8>)>> {
+        let _ = index;
+        None
+    }
+    /// Returns the archives on the disk of a process; `None` if disks are not simulated.
+    fn archives(&self, index: Index) -> Option<&[Archive]> {
         let _ = index;
         None
     }
@@ -289,6 +295,10 @@ impl<P: Process> Nodes for Cluster<P> {
 
     fn disk(&self, index: Index) -> Option<Vec<(Slot, Vec<u8>)>> {
         Some(self.entries[index.get()].host.disk.latest())
+    }
+
+    fn archives(&self, index: Index) -> Option<&[Archive]> {
+        Some(&self.entries[index.get()].host.disk.archives)
     }
 
     fn traffic(&self) -> Option<Traffic> {

@@ -4,7 +4,7 @@
 
 pub use crate::kernel::cluster::ProcessEntry;
 pub use crate::network::topology::Topology;
-pub use crate::process::host::{Disk, Host};
+pub use crate::process::host::{Archive, Disk, Host};
 pub use crate::process::writer::Writer;
 pub use crate::report::opinions::Opinion;
 pub use crate::report::promises::promise;

@@ -18,6 +18,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: By::SmallSweep,
     },
     Mutant {
+        name: "a-replaced-table-is-not-archived",
+        checks: &["CR5"],
+        patches: &[("core/src/coordination/registers/replica.rs", "env.out.replaces_table = true;", "")],
+        by: By::SmallSweep,
+    },
+    Mutant {
         name: "a-replaced-table-is-not-announced",
         checks: &["CR5"],
         patches: &[(

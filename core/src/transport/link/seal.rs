@@ -135,9 +135,18 @@ impl Seal {
         }
     }
 
-    /// Iterates over the pending changes to the key file.
-    pub(crate) fn key_changes(&self) -> impl Iterator<Item = KeyChange> {
-        self.rotations.changes()
+    /// Returns whether the key file still needs this change.
+    pub(crate) fn awaits_key_change(&self, change: &KeyChange) -> bool {
+        self.rotations.changes().any(|pending| pending == *change)
+    }
+
+    /// Requests the pending changes to the key file, if they are new or their repetition is due.
+    pub(crate) fn request_key_changes(&mut self, now: Time, out: &mut Outbox) {
+        if self.rotations.start_request(now) {
+            for change in self.rotations.changes() {
+                out.change_keys(change);
+            }
+        }
     }
 
     /// Returns the key that this node uses for a member that accepts the keys `accepted`.
@@ -311,7 +320,7 @@ impl Outbox {
     /// Finishes the datagrams of this call like [`finish`](Self::finish), and encrypts them. `find_receiver`
     /// returns a receiver's boot number and keys.
     pub(crate) fn seal(&mut self, seal: &mut Seal, find_receiver: impl Fn(NodeId) -> Receiver) {
-        let Self { entries, arena, sent, unfinished } = self;
+        let Self { entries, arena, sent, unfinished, .. } = self;
 
         // Work from the back, so that removing or adding actions keeps the remaining indexes valid.
         for UnfinishedDatagram { entry, receiver, prefix_checksum, .. } in unfinished.drain(..).rev() {

@@ -12,7 +12,7 @@ use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use bruit_core::{Generation, Slot};
+use bruit_core::{ArchiveTag, Slot};
 
 use crate::base::trouble::Trouble;
 use crate::disk::state::{REGISTER_SLOTS, RegisterWriter, StateDir, StateError, WrittenFiles};
@@ -176,12 +176,7 @@ impl Writer {
     fn write(&mut self, slot: Slot, bytes: &[u8]) -> Result<(), StateError> {
         self.dir.ensure_locked()?;
 
-        let to_archive = std::mem::take(&mut self.pending().to_archive);
-        let archived =
-            to_archive.into_iter().try_for_each(|generation| self.dir.archive_generation(generation));
-        if archived.is_err() {
-            self.report(slot, INTERNAL_SERIAL, archived);
-        }
+        self.archive_before(slot)?;
 
         let needs_backup = std::mem::take(&mut self.pending().backup.is_due);
         if let Some(registers) = &mut self.registers {
@@ -198,6 +193,16 @@ impl Writer {
             self.written.close(slot);
         } else {
             self.written.reopen(&self.dir, slot);
+        }
+        Ok(())
+    }
+
+    /// Creates the requested archives that contain this slot. After a failure, the slot's retry tries again.
+    fn archive_before(&self, slot: Slot) -> Result<(), StateError> {
+        let requested = self.pending().to_archive.clone();
+        for tag in requested.into_iter().filter(|tag| tag.slots().contains(&slot)) {
+            self.dir.archive_slots(tag)?;
+            self.pending().to_archive.retain(|other| *other != tag);
         }
         Ok(())
     }
@@ -281,15 +286,14 @@ impl Store {
         Ok(store)
     }
 
-    /// Archives the files of this generation before the next write can overwrite them.
-    pub(crate) fn archive_generation(&self, generation: Generation) {
-        self.queues.of(Lane::General).lock().to_archive.push(generation);
-    }
-
-    /// Backs up the register files, including the write that is already queued. Later writes wait until that
-    /// has succeeded.
-    pub(crate) fn back_up_registers(&self) {
-        self.queues.of(Lane::Registers).lock().backup.is_requested = true;
+    /// Archives the slots of `tag`. Later writes of these slots wait until that has succeeded.
+    pub(crate) fn archive(&self, tag: ArchiveTag) {
+        if tag == ArchiveTag::ReplacedRegisters {
+            // The backup includes the write that is already queued.
+            self.queues.of(Lane::Registers).lock().backup.is_requested = true;
+        } else {
+            self.queues.of(Lane::General).lock().to_archive.push(tag);
+        }
     }
 
     /// Starts to withdraw the note in the lock file, and returns whether that has completed. Each check of the

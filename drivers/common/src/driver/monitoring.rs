@@ -108,7 +108,7 @@ impl Driver {
     fn error_warnings(&self) -> Vec<HealthWarning> {
         let has_ended = |id| {
             id == WarningId::WriteFailed && self.unwritten_slots().is_empty()
-                || id == WarningId::KeyFileNotUpdated && self.node.key_changes().next().is_none()
+                || id == WarningId::KeyFileNotUpdated && self.key_changes().next().is_none()
         };
         self.monitoring.warnings.active(self.clock.now()).filter(|warning| !has_ended(warning.id)).collect()
     }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use bruit_core::quorum::Voters;
-use bruit_core::{Command, Discovery, Event, Keyring, Outbox};
+use bruit_core::{Command, Discovery, Event, KeyChange, Keyring, Outbox};
 
 use super::Driver;
 use crate::base::trouble::Trouble;
@@ -74,6 +74,16 @@ impl Driver {
         self.monitoring.warnings.end(WarningId::KeyFileUnusable);
         // The error can be ignored, because only a stopped node rejects a keyring.
         drop(self.step(Event::Command(Command::SetKeyring(keyring)), out));
+    }
+
+    pub(super) fn on_key_change(&mut self, change: KeyChange) {
+        self.key_changes.retain(|earlier| *earlier != change && self.node.awaits_key_change(earlier));
+        self.key_changes.push(change);
+    }
+
+    /// Returns the changes that a key rotation requires in the node's keyring.
+    pub(crate) fn key_changes(&self) -> impl Iterator<Item = &KeyChange> {
+        self.key_changes.iter().filter(|change| self.node.awaits_key_change(change))
     }
 
     pub(super) fn report_lookup(&mut self, out: &mut Outbox) {

@@ -1,10 +1,11 @@
-//! CQ4: a member reports when it archives state, and when its roster stays unverified for a long time (rule
+//! CQ4: a member archives the state of a former cluster and reports that. It also reports when its roster stays unverified for a long time (rule
 //! E17).
 
 use std::collections::BTreeMap;
 
 use bruit_core::quorum::RosterVersion;
-use bruit_core::{Generation, Notice, Phase, Time};
+use bruit_core::{ArchiveTag, Generation, Notice, Phase, Time};
+use bruit_test::internal::Archive;
 
 use super::generations::is_followed_by_old_release;
 use super::is_same_cluster;
@@ -78,6 +79,15 @@ impl Check<CheckContext<'_>> for RosterNotices {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
             Happening::Notice { node, notice: Notice::LeftAside { life: generation, .. } } => {
+                let is_missing = |archives: &[Archive]| {
+                    !archives.iter().any(|(tag, _)| *tag == ArchiveTag::Generation(*generation))
+                };
+                if cx.nodes.archives(node).is_some_and(is_missing) {
+                    return cx.fail(
+                        node,
+                        format!("left generation {generation}, and its disk has no archive of it"),
+                    );
+                }
                 self.processes.entry(node).or_default().archived.push(*generation);
             }
             Happening::Notice { node, notice: Notice::RosterSleeps { .. } } => {
@@ -96,7 +106,9 @@ impl Check<CheckContext<'_>> for RosterNotices {
 mod tests {
 
     use bruit_core::quorum::Roster;
-    use bruit_core::{Boot, Command, Config, Event, Generation, Node, NodeId, Notice, Time, virtual_addr};
+    use bruit_core::{
+        ArchiveTag, Boot, Command, Config, Event, Generation, Node, NodeId, Notice, Time, virtual_addr,
+    };
 
     use super::super::voter;
     use crate::checks::tests::fixture::Fixture;
@@ -120,6 +132,20 @@ mod tests {
     }
 
     #[test]
+    fn generation_change_without_an_archive_is_detected() {
+        let node = unverified_node();
+        let (generation, version) = (node.quorum().generation(), node.quorum().version());
+        let notice = Notice::LeftAside {
+            life: generation,
+            version,
+            roster: Roster::default(),
+            keys: 0,
+            to: NodeId(3),
+        };
+        Fixture::new(1, "CQ4").sets_node(0, node).notices(0, &notice).assert_violation("no archive");
+    }
+
+    #[test]
     fn two_generations_may_be_archived_in_one_call() {
         let mut history = Fixture::new(1, "CQ4");
         let node = unverified_node();
@@ -130,6 +156,7 @@ mod tests {
         for generation in [first, Generation(first.0 + 1)] {
             let roster = Roster::default();
             history
+                .archives(0, ArchiveTag::Generation(generation))
                 .notices(0, &Notice::LeftAside { life: generation, version, roster, keys: 0, to: NodeId(3) });
         }
         history.sets_node(0, voter(1, 3, 1)).assert_passes();

@@ -1,5 +1,5 @@
-//! CR5: a member keeps its copy of an acknowledged write, unless it announces the replacement of its table
-//! after an operator's recovery (rule I7). This also holds while CR1 excuses a second table.
+//! CR5: a member keeps its copy of an acknowledged write, unless it archives its table and announces
+//! the replacement after an operator's recovery (rule I7). This also holds while CR1 excuses a second table.
 //!
 //! The check searches the simulated disks for the values of keys that were written only once. It therefore
 //! depends neither on the format of the slots, nor on how the core tells tables apart.
@@ -56,6 +56,11 @@ fn contains(bytes: &[u8], value: &[u8]) -> bool {
     bytes.windows(value.len()).any(|window| window[0] == value[0] && window == value)
 }
 
+fn is_archived(node: Index, value: &[u8], cx: &CheckContext<'_>) -> bool {
+    let mut copies = cx.nodes.archives(node).into_iter().flatten().flat_map(|(_, slots)| slots.values());
+    copies.any(|bytes| contains(bytes, value))
+}
+
 impl KeptCopies {
     fn on_accepted(&mut self, node: Index, id: RequestId, request: RegisterRequest) {
         let RegisterRequest { key, op, .. } = request;
@@ -98,10 +103,12 @@ impl KeptCopies {
             if !write.is_acknowledged || !write.holders.contains(&node) {
                 continue;
             }
-            let exemption = write.released.get(&node).copied().or(self.fork).or(cx.duplicate_voter());
+            let released = write.released.get(&node).copied();
+            let is_unarchived = released == Some(Exemption::Recovery) && !is_archived(node, &write.value, cx);
+            let exemption = released.filter(|_| !is_unarchived).or(self.fork).or(cx.duplicate_voter());
             if cx.finds(!contains(&snapshot, &write.value), exemption) {
                 let text = format!(
-                    "erased its copy of the acknowledged write of {key}, outside an announced recovery"
+                    "erased its copy of the acknowledged write of {key}, outside a recovery with an archive"
                 );
                 return cx.fail(node, text);
             }
@@ -164,6 +171,7 @@ impl Check<CheckContext<'_>> for KeptCopies {
 
 #[cfg(test)]
 mod tests {
+    use bruit_core::ArchiveTag;
     use bruit_core::registers::Recovery;
 
     use super::super::operation::RegisterResult;
@@ -196,21 +204,25 @@ mod tests {
     }
 
     #[test]
-    fn replacement_needs_both_a_recovery_and_a_notice() {
-        let recover = Command::RecoverRegisters(Recovery::Empty);
+    fn replacement_needs_a_recovery_an_archive_and_a_notice() {
+        let replace = |is_recovery, is_archived, is_announced| {
+            let mut history = history(written(1));
+            if is_recovery {
+                history.accepts(0, &Command::RecoverRegisters(Recovery::Empty));
+            }
+            if is_archived {
+                history.archives(1, ArchiveTag::ReplacedRegisters);
+            }
+            if is_announced {
+                history.notices(1, &REPLACED);
+            }
+            history.writes_slot(1, Slot::Registers, "");
+            history
+        };
 
-        history(written(1))
-            .notices(1, &REPLACED)
-            .writes_slot(1, Slot::Registers, "")
-            .assert_violation("erased");
-        history(written(1))
-            .accepts(0, &recover)
-            .writes_slot(1, Slot::Registers, "")
-            .assert_violation("erased");
-        history(written(1))
-            .accepts(0, &recover)
-            .notices(1, &REPLACED)
-            .writes_slot(1, Slot::Registers, "")
-            .assert_passes();
+        replace(false, true, true).assert_violation("erased");
+        replace(true, false, true).assert_violation("erased");
+        replace(true, true, false).assert_violation("erased");
+        replace(true, true, true).assert_passes();
     }
 }

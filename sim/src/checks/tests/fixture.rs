@@ -7,6 +7,7 @@ use core::time::Duration;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use bruit_core::ArchiveTag;
 use bruit_core::quorum::{Roster, RosterChange, Seat};
 use bruit_core::wire::{Alive, Message, Record};
 use bruit_core::{
@@ -15,6 +16,7 @@ use bruit_core::{
     broadcast::{Mark, Usage},
     virtual_addr,
 };
+use bruit_test::internal::Archive;
 
 use crate::base::Index;
 use crate::checks::dispatch::SAMPLED;
@@ -40,6 +42,7 @@ struct FakeCluster {
     cached: BTreeSet<(usize, MessageId)>,
     marks: BTreeMap<usize, Vec<Mark>>,
     held_back: BTreeMap<usize, usize>,
+    archives: BTreeMap<Index, Vec<Archive>>,
     disks: BTreeMap<Index, BTreeMap<Slot, Vec<u8>>>,
     delay_min: Duration,
     traffic: Option<Traffic>,
@@ -110,6 +113,10 @@ impl Nodes for FakeCluster {
 
     fn disk(&self, index: Index) -> Option<Vec<(Slot, Vec<u8>)>> {
         Some(self.disks.get(&index).cloned().into_iter().flatten().collect())
+    }
+
+    fn archives(&self, index: Index) -> Option<&[Archive]> {
+        Some(self.archives.get(&index).map_or(&[], Vec::as_slice))
     }
 
     fn is_member(&self, index: Index) -> bool {
@@ -428,6 +435,15 @@ impl Fixture {
         self.observes(&Happening::Storing { node, slot, serial: 1 });
         self.cluster.disks.entry(node).or_default().insert(slot, content.into());
         self.observes(&Happening::Durable { node, slot, serial: 1 })
+    }
+
+    /// Copies the slots of an archive.
+    pub(crate) fn archives(&mut self, node: usize, tag: ArchiveTag) -> &mut Self {
+        let node = Index::new(node);
+        let mut slots = self.cluster.disks.get(&node).cloned().unwrap_or_default();
+        slots.retain(|slot, _| tag.slots().contains(slot));
+        self.cluster.archives.entry(node).or_default().push((tag, slots));
+        self
     }
 
     pub(crate) fn crashes(&mut self, node: usize) -> &mut Self {

@@ -70,12 +70,8 @@ impl<P: Process> Sim<P> {
 
     /// Applies the key changes that a node has requested to its key file.
     pub(super) fn apply_key_changes(&mut self, index: Index) -> Result<(), Violation> {
-        if self.keys.all.is_none() {
-            return Ok(());
-        }
-        let node = self.cluster.node(index);
-        let changes: Vec<KeyChange> = node.into_iter().flat_map(|node| node.key_changes()).collect();
-        if changes.is_empty() { Ok(()) } else { self.change_key_file(index, &changes) }
+        let changes = core::mem::take(&mut self.engine.key_changes);
+        if self.keys.all.is_none() { Ok(()) } else { self.change_key_file(index, &changes) }
     }
 
     fn change_key_file(&mut self, index: Index, changes: &[KeyChange]) -> Result<(), Violation> {

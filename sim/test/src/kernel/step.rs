@@ -340,7 +340,9 @@ impl<P: Process> Sim<P> {
         if !self.engine.intercepted.is_empty() {
             self.respond_as_spoofers()?;
         }
-        self.apply_key_changes(index)?;
+        if !self.engine.key_changes.is_empty() {
+            self.apply_key_changes(index)?;
+        }
         self.reschedule(index, self.cluster.now);
         Ok(())
     }

@@ -58,6 +58,8 @@ pub(crate) struct Engine {
     pub(crate) is_stop_approved: bool,
     /// The members for which the node requested admission during the current input.
     pub(crate) admission_requests: Vec<NodeId>,
+    /// The changes to the key file that the node requested during the current input.
+    pub(crate) key_changes: Vec<bruit_core::KeyChange>,
     /// The shard changes that the node reported during the current input.
     pub(crate) shard_changes: Vec<(String, u16, bruit_core::shards::ShardChange)>,
     /// The queries that the node delivered during the current input.
@@ -197,6 +199,7 @@ impl Engine {
             is_stop_approved: false,
             app_warnings: std::collections::BTreeSet::new(),
             admission_requests: Vec::new(),
+            key_changes: Vec::new(),
             shard_changes: Vec::new(),
             delivered_queries: Vec::new(),
             task_events: Vec::new(),

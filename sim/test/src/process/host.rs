@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
-use bruit_core::{NodeId, Slot, Time};
+use bruit_core::{ArchiveTag, NodeId, Slot, Time};
 use serde::{Deserialize, Serialize};
 
 use super::clock::Clock;
@@ -138,7 +138,12 @@ pub struct Disk {
     fails: bool,
     /// The latest failed write of each slot, with its serial number.
     refused: Vec<(Slot, u64, Vec<u8>)>,
+    /// The copies that the node has requested, oldest first.
+    pub archives: Vec<Archive>,
 }
+
+/// The reason for an archive, and the content of its slots.
+pub type Archive = (ArchiveTag, BTreeMap<Slot, Vec<u8>>);
 
 /// The current and the previous content of a slot (a named piece of durable state).
 #[derive(Clone, Debug)]
@@ -196,6 +201,16 @@ impl Disk {
         self.slots.iter().map(|content| (content.slot, content.latest.clone())).collect()
     }
 
+    /// Copies the slots of an archive as they are once the `queued` writes and the retries have completed.
+    pub(crate) fn archive(&mut self, tag: ArchiveTag, queued: impl Iterator<Item = (Slot, u64, Vec<u8>)>) {
+        let mut unwritten: Vec<_> = queued.chain(self.refused.iter().cloned()).collect();
+        unwritten.sort_by_key(|(_, serial, _)| *serial);
+
+        let versions =
+            self.latest().into_iter().chain(unwritten.into_iter().map(|(slot, _, bytes)| (slot, bytes)));
+        self.archives.push((tag, versions.filter(|(slot, _)| tag.slots().contains(slot)).collect()));
+    }
+
     /// Undoes the latest write of these slots.
     pub(crate) fn roll_back(&mut self, slots: &[Slot]) {
         self.slots.retain(|content| content.previous.is_some() || !slots.contains(&content.slot));
@@ -211,6 +226,7 @@ impl Disk {
 
     pub(crate) fn wipe(&mut self) {
         self.slots.clear();
+        self.archives.clear();
     }
 
     /// Replaces all slots. Only writes from boots after `boot` can overwrite the new contents.

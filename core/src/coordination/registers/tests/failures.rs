@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use super::{Cluster, RegisterResult, config, node_ids, roster_of, unavailable};
 use crate::api::action::Notice;
+use crate::api::archive::ArchiveTag;
 use crate::api::command::Command;
 use crate::api::error::Rejected;
 use crate::api::event::Event;
@@ -22,7 +23,13 @@ impl Cluster {
     }
 
     pub(super) fn has_replaced_its_table(&self, id: u64) -> bool {
-        self.lan.notices.contains(&(id, Notice::RegistersReplaced { keys: 1 }))
+        let is_archived = self
+            .lan
+            .archives
+            .iter()
+            .any(|(member, tag, _)| (*member, *tag) == (id, ArchiveTag::ReplacedRegisters));
+        assert_eq!(is_archived, self.lan.notices.contains(&(id, Notice::RegistersReplaced { keys: 1 })));
+        is_archived
     }
 
     /// Returns a cluster in which member 1 has a table of an earlier generation, and no other member has one.

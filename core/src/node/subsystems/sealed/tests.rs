@@ -262,7 +262,9 @@ impl KeyFiles {
             self.lan.run(1_000);
             let ids: Vec<u64> = self.lan.nodes.keys().copied().collect();
             for id in ids {
-                let changes: Vec<KeyChange> = self.lan.nodes[&id].key_changes().collect();
+                let requests = self.lan.key_changes.extract_if(.., |(member, _)| *member == id);
+                let mut changes: Vec<KeyChange> = requests.map(|(_, change)| change).collect();
+                changes.dedup();
                 if changes.is_empty() {
                     continue;
                 }
@@ -271,7 +273,7 @@ impl KeyFiles {
                 let file = self.texts[&id].clone();
                 let text = changes.iter().fold(file, |text, change| change.apply_to(&text, now));
                 self.write(id, text);
-                assert_eq!(self.lan.nodes[&id].key_changes().count(), 0, "all changes were applied");
+                assert!(!changes.iter().any(|change| self.lan.nodes[&id].awaits_key_change(change)));
             }
         }
     }
@@ -302,6 +304,23 @@ fn key_rotation_eventually_replaces_the_old_key_on_all_members() {
     files.run(300);
     assert_eq!(files.common_keys(), Some(vec![2]));
     assert_eq!(down_notices(&files.lan), 0);
+}
+
+// Rule F4.
+#[test]
+fn a_key_change_is_repeated_with_a_backoff_until_the_node_gets_a_keyring() {
+    let mut files = KeyFiles::new(2);
+    files.rotate(1, 2, 0);
+
+    // The requests come after 0, 1, 3, 7, 15 and 31 seconds, each at the next event.
+    files.lan.run(45_000);
+    assert_eq!(files.lan.key_changes.len(), 6);
+    let printed = format!("{:?}", Action::ChangeKeys(files.lan.key_changes[0].1.clone()));
+    assert!(printed.contains(&format!("key: Key({})", key(2).id())), "only the id is shown: {printed}");
+
+    files.run(1);
+    files.lan.run(45_000);
+    assert_eq!((files.lan.key_changes.len(), files.common_keys()), (0, Some(vec![1, 2])));
 }
 
 // Rule F4.

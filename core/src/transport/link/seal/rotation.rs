@@ -5,12 +5,17 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::api::keyring::{Key, KeyChange, Keyring, Rotation};
+use crate::base::backoff::Backoff;
 use crate::base::key_id::KeyId;
 use crate::base::time::Time;
 use crate::wire::{KeyIds, NewKey};
 
 /// The minimum interval between rotation checks once all members have the new keys.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The delays before the node requests a change to the key file again. The repetition needs no timer, because a
+/// running node has an event in each probe interval.
+const REPETITIONS: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(16));
 
 /// This node's progress in key rotations.
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
@@ -24,6 +29,10 @@ pub(super) struct Rotations {
     /// A new key from another member. It is not serialised, because members offer it again to a resumed node.
     #[serde(skip)]
     offered: Option<KeyChange>,
+    /// When the pending changes were last requested, and the delay until their repetition. It is `None` if a
+    /// change is new, and depends on `offered`, so it is not serialised either.
+    #[serde(skip)]
+    requested: Option<(Time, Duration)>,
 }
 
 impl Rotations {
@@ -49,7 +58,10 @@ impl Rotations {
     }
 
     pub(super) fn set_retired(&mut self, retired: Vec<KeyId>) {
-        self.retired = retired;
+        if retired != self.retired {
+            self.retired = retired;
+            self.requested = None;
+        }
     }
 
     /// Accepts a key from another member, if it belongs in the local key file.
@@ -59,7 +71,20 @@ impl Rotations {
             let replaces = new.replaces;
             let age = Duration::from_secs(new.age.into());
             self.offered = Some(KeyChange::Add { key, replaces, age });
+            self.requested = None;
         }
+    }
+
+    /// Returns whether the pending changes must be requested now, and if so schedules their repetition.
+    pub(super) fn start_request(&mut self, now: Time) -> bool {
+        let is_pending = self.offered.is_some() || !self.retired.is_empty();
+        if !is_pending || self.requested.is_some_and(|(at, delay)| now < at + delay) {
+            return false;
+        }
+
+        let previous = self.requested.map_or(Duration::ZERO, |(_, delay)| delay);
+        self.requested = Some((now, REPETITIONS.after(previous)));
+        true
     }
 
     /// Iterates over the pending changes to the key file.

@@ -196,7 +196,7 @@ impl KeyFile {
         if is_full { Err(KeyFileError::Full(self.path.clone())) } else { Ok(()) }
     }
 
-    /// Applies the changes from [`Node::key_changes`](bruit_core::Node::key_changes). Other lines are
+    /// Applies the changes of [`Action::ChangeKeys`](bruit_core::Action::ChangeKeys). Other lines are
     /// preserved.
     ///
     /// # Errors

@@ -14,7 +14,7 @@
 
 use std::path::{Path, PathBuf};
 
-use bruit_core::{Generation, Generations, Slot};
+use bruit_core::{ArchiveTag, Generations, Slot};
 
 use super::archive_names::{
     CLUSTER_SLOTS, REGISTER_SLOTS, archive_path, cluster_archive_tag, read_generations,
@@ -147,11 +147,11 @@ impl StateDir {
         Ok(Restored { slots, archive_report, damaged: Vec::new(), write_error })
     }
 
-    /// Archives a copy of the roster, the member map and the KV store under the tag of their generation.
-    pub(crate) fn archive_generation(&self, generation: Generation) -> Result<(), StateError> {
-        for slot in CLUSTER_SLOTS.into_iter().filter(|slot| !REGISTER_SLOTS.contains(slot)) {
+    /// Copies the slots of an archive, unless an earlier attempt has done so.
+    pub(crate) fn archive_slots(&self, tag: ArchiveTag) -> Result<(), StateError> {
+        for &slot in tag.slots() {
             let from = self.file(slot);
-            let to = archive_path(&self.path, slot, &format!("life-{:016x}", generation.0));
+            let to = archive_path(&self.path, slot, &tag.to_string());
             file::link_or_copy(&*self.fs, &from, &to).map_err(|source| io_error("write", &to, source))?;
         }
         self.flush()

@@ -9,7 +9,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
-use bruit_core::{Backoff, Generation, Slot};
+use bruit_core::{ArchiveTag, Backoff, Slot};
 
 /// The initial delay before a failed write is retried.
 pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -91,8 +91,8 @@ pub(crate) struct PendingWrites<F = Slot> {
     dequeued: u64,
     /// The file that the thread is writing.
     in_progress: Option<F>,
-    /// The generations whose files must be archived before the next write.
-    pub(super) to_archive: Vec<Generation>,
+    /// The archives that must exist before the next write of one of their slots.
+    pub(super) to_archive: Vec<ArchiveTag>,
     pub(super) backup: Backup,
     needs_file_check: bool,
     pub(super) closed: bool,

@@ -1,6 +1,6 @@
 use super::queue::{OVERTAKES_MAX, RETRY_DELAY, RETRY_DELAY_MAX};
 use super::*;
-use bruit_core::NodeId;
+use bruit_core::{Generation, NodeId};
 use std::sync::mpsc::channel;
 
 /// Dequeues the next write, and returns its slot.
@@ -78,7 +78,7 @@ fn a_backup_includes_the_write_that_was_queued_before_it() {
     for content in [b"1", b"2", b"3", b"4"] {
         store.write(Slot::RegistersLog, 1, content);
         if content == b"3" {
-            store.back_up_registers();
+            store.archive(ArchiveTag::ReplacedRegisters);
         }
         assert_eq!(results.recv(), Ok((Slot::RegistersLog, Ok(()))));
     }
@@ -134,9 +134,9 @@ fn register_files_survive_a_new_generation_and_are_backed_up_when_replaced() {
     };
 
     write(&REGISTER_SLOTS, b"old");
-    store.archive_generation(Generation(1 << 16));
+    store.archive(ArchiveTag::Generation(Generation(1 << 16)));
     write(&[Slot::Roster], b"roster");
-    store.back_up_registers();
+    store.archive(ArchiveTag::ReplacedRegisters);
     write(&REGISTER_SLOTS, b"new");
 
     for slot in REGISTER_SLOTS {
@@ -361,17 +361,41 @@ fn the_previous_generations_files_are_archived_before_being_overwritten() {
     let store = store.expect("a thread");
 
     let generation = Generation(0xABCD << 16);
-    store.archive_generation(generation);
+    store.archive(ArchiveTag::Generation(generation));
     store.write(Slot::Roster, 1, b"new");
     assert_eq!(written.recv(), Ok((Slot::Roster, 1, true)));
 
-    store.archive_generation(generation);
+    store.archive(ArchiveTag::Generation(generation));
     store.write(Slot::Roster, 2, b"newer");
     assert_eq!(written.recv(), Ok((Slot::Roster, 2, true)));
     drop(store);
 
     let archive = std::fs::read(dir.path().join("roster.life-00000000abcd0000.slot")).expect("kept");
     assert!(archive.windows(3).any(|bytes| bytes == b"old"), "the first copy stays");
+}
+
+#[test]
+fn a_slot_is_not_overwritten_while_its_archive_fails() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let state = StateDir::open(dir.path(), NodeId(1)).expect("opens");
+    state.write(Slot::Roster, b"old").expect("written");
+    let (on_result, written) = channel();
+    let store =
+        Store::start(state, move |slot, serial, result| _ = on_result.send((slot, serial, result.is_ok())));
+    let store = store.expect("a thread");
+
+    // A directory can be neither linked nor read.
+    let obstacle = dir.path().join(Slot::Map.file_name());
+    std::fs::create_dir(&obstacle).expect("created");
+    store.archive(ArchiveTag::Generation(Generation(1 << 16)));
+    store.write(Slot::Roster, 1, b"new");
+    assert_eq!(written.recv(), Ok((Slot::Roster, 1, false)));
+
+    store.write(Slot::Ballot, 1, b"promise");
+    assert_eq!(written.recv(), Ok((Slot::Ballot, 1, true)), "other slots do not wait");
+
+    std::fs::remove_dir(&obstacle).expect("removed");
+    assert_eq!(written.recv(), Ok((Slot::Roster, 1, true)));
 }
 
 #[test]

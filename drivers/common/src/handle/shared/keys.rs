@@ -20,7 +20,7 @@ impl<W: WakeUp> Shared<W> {
         let weak = Arc::downgrade(self);
         let pending_changes = move || {
             let shared = for_changes.upgrade();
-            shared.map_or_else(Vec::new, |shared| shared.lock().node().key_changes().collect())
+            shared.map_or_else(Vec::new, |shared| shared.key_changes())
         };
 
         let watch = KeyWatch::start(file, keyring, pending_changes, move |event| {
@@ -30,6 +30,11 @@ impl<W: WakeUp> Shared<W> {
         })?;
         *lock(&self.key_watch) = Some(watch);
         Ok(())
+    }
+
+    /// Returns the changes that a key rotation requires in the node's keyring.
+    pub fn key_changes(&self) -> Vec<KeyChange> {
+        self.lock().key_changes().cloned().collect()
     }
 
     fn on_key_file_event(&self, event: KeyFileEvent) {

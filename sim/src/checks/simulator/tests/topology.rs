@@ -140,7 +140,7 @@ fn reply_to_a_newly_opened_source_port_is_received() {
         };
         let sent = sim.at(Index(from), |_, _, io| {
             if from == 0 {
-                io.send_anew(addr, b"?", reuse_port)
+                io.send_from_new_port(addr, b"?", reuse_port)
             } else {
                 io.send(crate::network::BRUIT_PORT, addr, b"!")
             }

@@ -87,7 +87,7 @@ impl Workload {
         drop(process);
         let mut process = self.start(path, CLUSTER)?;
         self.write_other_slots(&mut process, 1)?;
-        self.retry(|| process.0.archive_generation(Generation(1)))?;
+        self.retry(|| process.0.archive_slots(bruit_core::ArchiveTag::Generation(Generation(1))))?;
         self.archived.extend([self.archived_file(Slot::Kv, "life-0000000000000001")]);
         self.write_other_slots(&mut process, 2)?;
         self.commit(&mut process, 3)?;
