@@ -54,8 +54,5 @@ documents! {
     PageChecks: "../docs/internals/checks.md",
     Agent: "../drivers/agent/README.md",
     Core: "../core/README.md",
-    Driver: "../drivers/common/README.md",
     Sim: "../sim/README.md",
-    Tokio: "../drivers/tokio/README.md",
-    Udp: "../drivers/udp/README.md",
 }

@@ -9,13 +9,14 @@ use std::fs;
 use std::path::Path;
 use std::sync::LazyLock;
 
+use bruit::internal::journal::{replay, replay_or_list};
+use bruit::internal::state::Aside;
+use bruit::internal::{Journal, JournalError, StateDir};
+use bruit::settings::JournalSettings;
 use bruit_core::quorum::{Roster, RosterChange, Seat};
 use bruit_core::{
     Action, Boot, Command, Config, Event, Node, NodeId, Outbox, Slot, Time, Write, virtual_addr,
 };
-use bruit_driver::journal::{replay, replay_or_list};
-use bruit_driver::state::Aside;
-use bruit_driver::{Journal, JournalError, JournalSettings, StateDir};
 use crc::{CRC_32_ISCSI, Crc};
 
 const CRC: Crc<u32> = Crc::<u32>::new(&CRC_32_ISCSI);

@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| bruit_driver::fuzz_frames(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| bruit::internal::fuzz_frames(data));

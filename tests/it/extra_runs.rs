@@ -6,11 +6,11 @@ mod services;
 use core::ops::Range;
 use core::time::Duration;
 
+use bruit::tokio::Builder;
 use bruit_core::{Rejected, Time};
 use bruit_sim::faults::Kind;
 use bruit_sim::testing::{ExtraRun, Failure, Test};
 use bruit_sim::{App, Happening, Op, RareResult, check};
-use bruit_tokio::Builder;
 
 use crate::aimed::bugs::Version;
 use crate::support::{millis, secs};

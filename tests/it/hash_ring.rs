@@ -1,4 +1,4 @@
-//! Placement on the live members, as in `drivers/udp/examples/hash_ring.rs`.
+//! Placement on the live members, as in `drivers/bruit/examples/hash_ring.rs`.
 
 use core::time::Duration;
 

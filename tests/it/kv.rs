@@ -1,7 +1,7 @@
 //! The KV store: replication latency, the cost of a join, restarts, partitions, clocks and generations. Also
 //! tests the feature-flag service that the drivers' examples share.
 
-#[path = "../../drivers/udp/examples/flags/service.rs"]
+#[path = "../../drivers/bruit/examples/flags/service.rs"]
 mod flags;
 
 use core::time::Duration;

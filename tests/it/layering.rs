@@ -140,7 +140,7 @@ fn core_and_its_tests_use_no_alias() {
 fn driver_and_agent_modules_import_only_lower_ones() {
     let mut errors = Vec::new();
     for (crate_root, order) in
-        [("drivers/common/src/lib.rs", &DRIVER_LAYERS[..]), ("drivers/agent/src/main.rs", &AGENT_LAYERS)]
+        [("drivers/bruit/src/lib.rs", &DRIVER_LAYERS[..]), ("drivers/agent/src/main.rs", &AGENT_LAYERS)]
     {
         let crate_root = source(crate_root);
         let others = ["unsupported"];
@@ -175,7 +175,7 @@ fn files_within_module_have_no_import_cycles() {
     let mut cycles = Vec::new();
     for (root, modules) in [
         ("core/src", &CORE_LAYERS.map(|(folder, _)| folder)[..]),
-        ("drivers/common/src", &DRIVER_LAYERS),
+        ("drivers/bruit/src", &DRIVER_LAYERS),
         ("drivers/agent/src", &AGENT_LAYERS),
     ] {
         for module in modules {

@@ -133,7 +133,7 @@ fn stored_fuzz_inputs_for_journals_and_state_files_cause_no_panic() {
 
 #[test]
 fn stored_fuzz_inputs_for_tcp_frames_cause_no_panic() {
-    replay("frames", bruit_driver::fuzz_frames);
+    replay("frames", bruit::internal::fuzz_frames);
 }
 
 /// Returns the names in a subdirectory of `fuzz`, without extensions, sorted.

@@ -5,8 +5,8 @@ use std::error::Error;
 use std::time::Duration;
 use std::{env, io, process, thread};
 
-use bruit_udp::errors::RequestError;
-use bruit_udp::{Bruit, Config, ShardSet, ShardTasks};
+use bruit::{Bruit, Config, ShardSet, ShardTasks};
+use bruit::errors::RequestError;
 
 const CALLERS: u32 = 4;
 const PAUSE: Duration = Duration::from_millis(20);

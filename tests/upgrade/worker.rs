@@ -5,7 +5,7 @@ use std::error::Error;
 use std::time::Duration;
 use std::{env, io, thread};
 
-use bruit_udp::{Bruit, Config, ShardSet};
+use bruit::{Bruit, Config, ShardSet};
 
 /// Usage: `worker voter`, which prints its address, or `worker NAME SEED COUNT...`. The variable `VOTERS`
 /// names other voters, separated by commas.

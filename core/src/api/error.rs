@@ -210,7 +210,7 @@ impl fmt::Display for ConfigError {
             Self::Restored { slot } => write!(f, "the restored bytes of slot {slot:?} are not valid"),
             Self::WriteAheadLog => f.write_str(
                 "unclean stop: the registers are intact, but in a driver's registers-log.wal; keep all files, and read \
-                 them with `bruit_driver::StateDir::restore`, or start and stop that driver once",
+                 them with `bruit::internal::StateDir::restore`, or start and stop that driver once",
             ),
             Self::DamagedFile { slot, damage: Damage::OtherFormat } => write!(
                 f,

@@ -30,10 +30,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-pub(crate) use bruit_driver::health as warnings;
-use bruit_driver::metrics::gauges::QueueUsage;
-pub(crate) use bruit_driver::metrics::{Metric, Metrics, prometheus};
-use bruit_udp::core::{FailureReport, Node, NodeId, Time};
+use bruit::core::{FailureReport, Node, NodeId, Time};
+pub(crate) use bruit::internal::health as warnings;
+use bruit::internal::metrics::gauges::QueueUsage;
+pub(crate) use bruit::internal::metrics::{Metric, Metrics, prometheus};
 use serde::{Deserialize, Serialize};
 
 use crate::base::bytes::Bytes;

@@ -36,49 +36,59 @@
 //!
 //! # Cargo features
 //!
-//! - `udp` (default): the blocking API, at the root of the crate.
+//! - `udp` (default): the blocking API, in the module `udp` and at the root of the crate.
 //! - `tokio`: the async API, in the module `tokio`.
 //! - `cron`: `Schedule::cron`, for crontab expressions with time zones.
+//! - `tcp`: the transport over TCP.
+//! - `tls`: the transport over mutual TLS. It needs a C compiler.
+//! - `tls-no-provider`: the same, for an application that installs a rustls `CryptoProvider` itself.
 //! - `guides`: adds the manual to this documentation, as the module `guides`. It starts with a tutorial.
 #![forbid(unsafe_code)]
+#![expect(clippy::std_instead_of_core, reason = "drivers are built on std, and one spelling reads better")]
+#![cfg_attr(
+    not(all(feature = "udp", feature = "tokio")),
+    allow(
+        dead_code,
+        unused_imports,
+        unused_macros,
+        reason = "each driver uses only a part of the shared code"
+    )
+)]
 
-// Released code names everything at the root.
-#[cfg(feature = "udp")]
+mod base;
+#[cfg(feature = "tcp")]
+mod connections;
+mod discovery;
+mod disk;
+mod driver;
+mod error;
+#[macro_use]
+mod handle;
+mod monitoring;
+mod names;
+mod options;
+mod platform;
+mod schedule;
+#[macro_use]
+mod setup;
+mod socket;
+mod subscriptions;
+
+pub mod host;
 #[doc(hidden)]
-pub use bruit_udp::*;
+pub mod internal;
+#[cfg(feature = "tokio")]
+pub mod tokio;
+#[cfg(feature = "udp")]
+pub mod udp;
+
+pub use names::*;
 #[cfg(feature = "udp")]
 #[doc(inline)]
-pub use bruit_udp::{
-    Admin, Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, Layers, LiveViews, Lock,
-    Member, Message, Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request,
-    Responses, Run, Schedule, Shard, ShardSet, ShardTasks, Shards, Singleton, SingletonTask, TaskResult,
-    Views, coordination, data, diagnostics, errors, host, membership, messaging, settings, transport,
+pub use udp::{
+    Admin, Bruit, Builder, Follow, Kv, KvWatch, LiveViews, Lock, Messages, Notices, Registers, Responses,
+    Run, Shard, ShardTasks, Shards, Singleton, SingletonTask, Views,
 };
-// Rustdoc would show every hidden name of the core if it were inlined.
-#[cfg(feature = "udp")]
-#[doc(no_inline)]
-pub use bruit_udp::core;
-
-/// The Tokio driver. Its API mirrors the blocking driver at the crate root.
-///
-/// Start a member with [`Builder::from_env`](tokio::Builder::from_env), and use it through the handle
-/// [`Bruit`](tokio::Bruit). The crate [`bruit_tokio`] has further examples.
-#[cfg(feature = "tokio")]
-pub mod tokio {
-    // Rustdoc would show every hidden name if the crate were re-exported as a whole.
-    #[doc(no_inline)]
-    pub use bruit_tokio::core;
-    #[doc(hidden)]
-    pub use bruit_tokio::*;
-    #[doc(inline)]
-    pub use bruit_tokio::{
-        Admin, Bruit, Builder, Config, DriverNotice, Expect, Follow, Kv, KvWatch, Layers, LiveViews, Lock,
-        Member, Message, Messages, Metrics, NodeId, Notice, Notices, Query, Readiness, Registers, Request,
-        Responses, Run, Runtime, RuntimeGuard, Schedule, Shard, ShardSet, ShardTasks, Shards, Singleton,
-        SingletonTask, TaskResult, Views, Watch, coordination, data, diagnostics, errors, membership,
-        messaging, settings, transport, use_runtime,
-    };
-}
 
 // The pages' examples are tested in the repository, where they can use the simulator.
 #[cfg(all(feature = "guides", doc, not(doctest)))]

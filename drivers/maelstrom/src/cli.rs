@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use bruit_driver::clock::calendar_nanos;
+use bruit::internal::clock::calendar_nanos;
 use bruit_maelstrom::bench::{
     self, Availability, LatencyDist, Nemesis, Options, Table, Topology, Verdict, run,
 };

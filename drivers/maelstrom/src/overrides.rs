@@ -2,8 +2,8 @@
 
 use std::str::FromStr;
 
+use bruit::internal::options::overlay;
 use bruit_core::Config;
-use bruit_driver::overlay;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 use toml::Table;

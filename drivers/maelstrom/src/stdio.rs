@@ -5,8 +5,8 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::thread;
 use std::time::Duration;
 
+use bruit::diagnostics::Clock;
 use bruit_core::Time;
-use bruit_driver::Clock;
 
 use crate::host::Host;
 use crate::output::Output;

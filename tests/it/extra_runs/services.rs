@@ -4,11 +4,11 @@ use core::error::Error;
 use core::future::pending;
 use std::collections::{BTreeMap, BTreeSet};
 
+use bruit::data::KvUpdate;
+use bruit::errors::{RegisterErrorKind, RequestError, ValueError};
+use bruit::tokio::{Bruit, Builder, Registers, Shard, ShardTasks, Singleton};
+use bruit::{ShardSet, TaskResult};
 use bruit_sim::tokio::{Host, Test, check};
-use bruit_tokio::{
-    Bruit, Builder, KvUpdate, RegisterErrorKind, Registers, RequestError, Shard, ShardSet, ShardTasks,
-    Singleton, TaskResult, ValueError,
-};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 

@@ -198,7 +198,7 @@ fn deployment_faults_are_injected_after_the_warm_up() {
     let mut lines = timeline_of(test.warm_up(secs(10)));
 
     lines.retain(|line| line.at.as_nanos() > 0);
-    assert!(lines.iter().all(|line| line.at >= bruit::Time::from_secs(10)));
+    assert!(lines.iter().all(|line| line.at >= bruit::diagnostics::Time::from_secs(10)));
     assert!(lines.iter().any(|line| line.text == "is killed after its grace period"));
 
     let kinds: BTreeSet<&str> = lines.iter().map(|line| line.kind).collect();

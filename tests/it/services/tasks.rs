@@ -5,7 +5,8 @@ use std::error::Error;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bruit::tokio::{Builder, RequestError, Shard, ShardSet, TaskResult};
+use bruit::errors::RequestError;
+use bruit::tokio::{Builder, Shard, ShardSet, TaskResult};
 use bruit_sim::faults::Kind;
 use bruit_sim::tokio::{Host, Test, check};
 use tokio::time::sleep;

@@ -18,8 +18,8 @@ use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
-use bruit_udp::core::Backoff;
-use bruit_udp::core::limits::QUERY_BYTES_MAX;
+use bruit::core::Backoff;
+use bruit::core::limits::QUERY_BYTES_MAX;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use crate::base::duration::{format_ms, millis};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub(crate) use bruit_driver::text::duration;
+pub(crate) use bruit::internal::text::duration;
 
 /// Parses a duration of at least one millisecond. A shorter timeout or TTL would expire immediately.
 pub(crate) fn positive(text: &str) -> Result<Duration, String> {
@@ -17,5 +17,5 @@ pub(crate) fn millis(duration: Duration) -> u64 {
 
 /// Formats milliseconds for display, such as `4.2s`, `3m 5s`, `2h 10m` or `4d 3h`.
 pub(crate) fn format_ms(ms: u64) -> String {
-    bruit_driver::text::span(Duration::from_millis(ms))
+    bruit::internal::text::span(Duration::from_millis(ms))
 }

@@ -1,7 +1,7 @@
 //! Formatting of member states, metadata, protocol versions and long names.
 
-pub(crate) use bruit_driver::text::{HASH_DIGITS, hash, shortened};
-use bruit_udp::core::MemberState;
+use bruit::core::MemberState;
+pub(crate) use bruit::internal::text::{HASH_DIGITS, hash, shortened};
 use data_encoding::HEXLOWER;
 
 use crate::base::label::harmless;

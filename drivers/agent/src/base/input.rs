@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use bruit_driver::text::decode;
+use bruit::internal::text::decode;
 
 /// The maximum size of a configuration file or a roster file.
 pub(crate) const FILE_BYTES_MAX: u64 = 1 << 20;

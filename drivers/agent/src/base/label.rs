@@ -1,7 +1,7 @@
 //! Display names of members, and redaction of encryption keys in messages.
 
-pub(crate) use bruit_driver::text::{harmless, node_label};
-pub(crate) use bruit_udp::core::text::{abridged, escaped_lines, quoted};
+pub(crate) use bruit::core::text::{abridged, escaped_lines, quoted};
+pub(crate) use bruit::internal::text::{harmless, node_label};
 
 /// The label of a member: its name, or its id if it has no name.
 pub(crate) fn label(name: &str, id: &str) -> String {
@@ -22,7 +22,8 @@ pub(crate) fn redact_keys(text: &str) -> String {
 
     while !rest.is_empty() {
         let (word, tail) = rest.split_at(rest.find(|ch| !is_base64(ch)).unwrap_or(rest.len()));
-        let is_key = word.len() == 44 && word.ends_with('=') && word.parse::<bruit_udp::Keyring>().is_ok();
+        let is_key =
+            word.len() == 44 && word.ends_with('=') && word.parse::<bruit::settings::Keyring>().is_ok();
         redacted.push_str(if is_key { "(a key)" } else { word });
 
         let separator_len = tail.find(is_base64).unwrap_or(tail.len());
@@ -38,7 +39,7 @@ mod tests {
 
     #[test]
     fn encryption_keys_are_redacted() {
-        let key = bruit_udp::new_key().expect("a key").reveal();
+        let key = bruit::settings::new_key().expect("a key").reveal();
         let text = format!("cannot read {key}: no such file; 1 | \"{key}\"\u{e9}");
         assert_eq!(redact_keys(&text), "cannot read (a key): no such file; 1 | \"(a key)\"\u{e9}");
         assert_eq!(redact_keys("a word, é and 10.0.0.1:7946"), "a word, é and 10.0.0.1:7946");

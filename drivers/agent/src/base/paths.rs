@@ -90,7 +90,7 @@ pub(crate) fn check_socket_path_len(path: &Path) -> Result<(), Failure> {
 /// Returns the value of `--control` for a job, which may change its working directory. The value stays as it
 /// is if it is a member name, or if the absolute path is too long for a socket.
 pub(crate) fn socket_for_job(control: PathBuf) -> PathBuf {
-    let absolute = bruit_driver::anchored(&control);
+    let absolute = bruit::internal::anchored(&control);
     let is_socket = absolute.metadata().is_ok_and(|file| file.file_type().is_socket());
     if is_socket && check_socket_path_len(&absolute).is_ok() { absolute } else { control }
 }

@@ -1,6 +1,6 @@
 //! A register as JSON. Backups of archived registers need it on every platform.
 
-use bruit_udp::Register;
+use bruit::data::Register;
 use serde::{Deserialize, Serialize};
 
 use super::bytes::Bytes;

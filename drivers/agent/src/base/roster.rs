@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 
-use bruit_driver::options::plain_name;
-use bruit_udp::core::NodeId;
-use bruit_udp::core::limits::NAME_BYTES_MAX;
-use bruit_udp::core::quorum::{Roster, Rule, Seat};
+use bruit::core::NodeId;
+use bruit::core::limits::NAME_BYTES_MAX;
+use bruit::core::quorum::{Roster, Rule, Seat};
+use bruit::internal::options::plain_name;
 use serde::de::{Error as _, IntoDeserializer as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 

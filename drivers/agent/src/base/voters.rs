@@ -1,9 +1,9 @@
 //! Helpers that combine the roster with the membership view.
 
-pub(crate) use bruit_driver::health::registers::is_voter;
-use bruit_udp::Leadership;
-use bruit_udp::core::quorum::Roster;
-use bruit_udp::core::{MemberState, Node, NodeId};
+use bruit::coordination::Leadership;
+use bruit::core::quorum::Roster;
+use bruit::core::{MemberState, Node, NodeId};
+pub(crate) use bruit::internal::health::registers::is_voter;
 
 use crate::base::label::{harmless, node_label};
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use bruit_driver::options::Protocol;
+use bruit::internal::options::Protocol;
 use clap::{Args, ValueEnum};
 use tracing::level_filters::LevelFilter;
 
@@ -17,7 +17,7 @@ use super::values::{addr, id, kinds, priority, tag, trimmed, unicast_addr};
 pub(crate) struct LeaseTerm(pub(crate) Option<std::time::Duration>);
 
 fn lease_term(text: &str) -> Result<LeaseTerm, String> {
-    bruit_driver::options::lease_term(text).map(LeaseTerm)
+    bruit::internal::options::lease_term(text).map(LeaseTerm)
 }
 
 #[derive(Debug, Args)]

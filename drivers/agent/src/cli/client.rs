@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bruit_udp::core::{MemberState, Version};
+use bruit::core::{MemberState, Version};
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::values::{addr, count, priority, tag, tag_filter, version};

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use bruit_udp::core::limits::QUERY_NAME_BYTES_MAX;
+use bruit::core::limits::QUERY_NAME_BYTES_MAX;
 use clap::Args;
 
 use super::values::addr;

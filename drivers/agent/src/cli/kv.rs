@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bruit_udp::core::Version;
+use bruit::core::Version;
 use clap::{Args, Subcommand};
 
 use super::values::{key, version};

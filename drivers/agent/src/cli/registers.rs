@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use bruit_udp::core::Version;
+use bruit::core::Version;
 use clap::{Args, Subcommand};
 
 use super::values::{key, version};

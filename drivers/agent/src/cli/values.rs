@@ -1,9 +1,9 @@
 //! Parsers for argument values.
 
-pub(crate) use bruit_driver::options::seed;
-pub(super) use bruit_driver::options::{addr, id, priority, tag, unicast_addr};
-use bruit_udp::core::Version;
-use bruit_udp::core::wire::Kind;
+use bruit::core::Version;
+use bruit::core::wire::Kind;
+pub(crate) use bruit::internal::options::seed;
+pub(super) use bruit::internal::options::{addr, id, priority, tag, unicast_addr};
 
 pub(super) fn kinds(word: &str) -> Result<Kinds, String> {
     if word.eq_ignore_ascii_case("all") {
@@ -62,7 +62,7 @@ pub(crate) struct Kinds(pub(crate) Vec<Kind>);
 mod tests {
     use std::net::SocketAddr;
 
-    use bruit_driver::options::MULTICAST_ERROR;
+    use bruit::internal::options::MULTICAST_ERROR;
 
     use super::*;
     use crate::cli::Cli;

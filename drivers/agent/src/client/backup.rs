@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, Cursor, Read};
 use std::path::Path;
 
-use bruit_driver::text::decode;
-use bruit_udp::core::limits::{KEY_BYTES_MAX, WRITE_BYTES_MAX};
+use bruit::core::limits::{KEY_BYTES_MAX, WRITE_BYTES_MAX};
+use bruit::internal::text::decode;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;

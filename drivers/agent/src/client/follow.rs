@@ -7,7 +7,7 @@ use std::os::fd::AsFd as _;
 use std::time::Duration;
 use std::{io, process, thread};
 
-use bruit_udp::core::limits::{FRAGMENT_BYTES, FRAGMENTS_MAX};
+use bruit::core::limits::{FRAGMENT_BYTES, FRAGMENTS_MAX};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use signal_hook::consts::{SIGINT, SIGTERM};

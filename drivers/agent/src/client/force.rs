@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, IsTerminal};
 use std::os::unix::net::UnixStream;
 
-use bruit_udp::core::MemberState;
-use bruit_udp::core::quorum::Roster;
+use bruit::core::MemberState;
+use bruit::core::quorum::Roster;
 
 use crate::base::failure::Failure;
 use crate::base::format::state_name;

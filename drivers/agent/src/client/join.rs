@@ -7,11 +7,11 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bruit_driver::split_list;
+use bruit::internal::split_list;
 use serde::Serialize;
 use serde_json::json;
 
-use bruit_udp::core::Backoff;
+use bruit::core::Backoff;
 
 use crate::base::duration::{format_ms, millis};
 use crate::base::failure::Failure;

@@ -17,8 +17,8 @@ impl Target {
     /// Returns the size that an entry counts against the quota.
     pub(super) fn entry_bytes(self, key: &str, value: Option<&Bytes>) -> usize {
         let overhead = match self {
-            Self::Kv => bruit_udp::core::KV_ENTRY_BYTES,
-            Self::Registers => bruit_udp::core::registers::ROW_BYTES,
+            Self::Kv => bruit::core::KV_ENTRY_BYTES,
+            Self::Registers => bruit::core::registers::ROW_BYTES,
         };
         overhead + key.len() + value.and_then(Bytes::to_vec).map_or(0, |value| value.len())
     }

@@ -5,8 +5,8 @@ mod session;
 use std::env;
 use std::path::{Path, PathBuf};
 
-use bruit_udp::RegisterRequest;
-use bruit_udp::core::limits::{REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX};
+use bruit::core::limits::{REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX};
+use bruit::data::RegisterRequest;
 use serde_json::json;
 
 use crate::base::bytes::Bytes;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use bruit_driver::schedule::{
+use bruit::internal::schedule::{
     KEY_PREFIX, PendingRequest, REQUEST_PREFIX, RunRequest, RunState, ScheduleStatus,
 };
 use jiff::Timestamp;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use bruit_driver::log;
-use bruit_driver::metrics::gauges::QueueUsage;
+use bruit::internal::log;
+use bruit::internal::metrics::gauges::QueueUsage;
 
 use crate::base::duration::format_ms;
 use crate::base::format::versions;

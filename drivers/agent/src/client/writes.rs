@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 
-use bruit_udp::core::Version;
+use bruit::core::Version;
 
 use crate::base::bytes::Bytes;
 use crate::base::duration::millis;

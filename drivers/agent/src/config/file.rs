@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use bruit_driver::text::decode;
+use bruit::internal::text::decode;
 use toml::Table;
 use toml::de::{DeTable, DeValue};
 

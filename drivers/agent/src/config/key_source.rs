@@ -3,9 +3,9 @@
 use std::env::var_os;
 use std::path::PathBuf;
 
-use bruit_driver::Keys;
-pub(crate) use bruit_driver::options::reject_key_as_path;
-use bruit_driver::options::{FILE_VARIABLE, TEXT_VARIABLE, select_keys};
+use bruit::internal::Keys;
+pub(crate) use bruit::internal::options::reject_key_as_path;
+use bruit::internal::options::{FILE_VARIABLE, TEXT_VARIABLE, select_keys};
 
 use crate::base::failure::Failure;
 

@@ -4,7 +4,7 @@
 
 use std::error::Error as _;
 
-use bruit_driver::options::{split_pairs, switch, trim_variable};
+use bruit::internal::options::{split_pairs, switch, trim_variable};
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, CommandFactory, ValueHint};
 use toml::de::{DeArray, DeTable, DeValue};

@@ -7,12 +7,15 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bruit_driver::ScheduleStatus;
-use bruit_driver::health::registers::describe;
-use bruit_udp::core::admin::{AdminOp, AdminResponse};
-use bruit_udp::core::election::Leadership::{Following, Leading};
-use bruit_udp::core::quorum::{Listed, NodeStatus, RosterChange, RosterVersion, Seat};
-use bruit_udp::{AdminError, Node, NodeId, Recovery, RegisterReport, RegisterState, Rejected};
+use bruit::NodeId;
+use bruit::coordination::ScheduleStatus;
+use bruit::core::admin::{AdminOp, AdminResponse};
+use bruit::core::election::Leadership::{Following, Leading};
+use bruit::core::quorum::{Listed, NodeStatus, RosterChange, RosterVersion, Seat};
+use bruit::data::{Recovery, RegisterReport, RegisterState};
+use bruit::diagnostics::Node;
+use bruit::errors::{AdminError, Rejected};
+use bruit::internal::health::registers::describe;
 
 use crate::base::label::{harmless, quoted};
 use crate::member::control::Caller;

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use bruit_driver::{NOTICES_MAX, QueueLimits};
-use bruit_udp::core::Notice;
+use bruit::core::Notice;
+use bruit::internal::{NOTICES_MAX, QueueLimits};
 
 /// The interval at which dropped events are reported during a sustained overload.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
@@ -158,8 +158,8 @@ impl Backlog {
 
 #[cfg(test)]
 mod tests {
-    use bruit_driver::NOTICES_BYTES_MAX;
-    use bruit_udp::core::{Boot, Command, Config, Event, MemberChange, MessageId, Node, NodeId, Time};
+    use bruit::core::{Boot, Command, Config, Event, MemberChange, MessageId, Node, NodeId, Time};
+    use bruit::internal::NOTICES_BYTES_MAX;
 
     use super::*;
 

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub(super) use bruit_driver::options::DEV_NAME as NAME;
-use bruit_driver::options::{Naming, dev_bind_address, dev_cluster};
-use bruit_udp::Bruit;
+use bruit::Bruit;
+pub(super) use bruit::internal::options::DEV_NAME as NAME;
+use bruit::internal::options::{Naming, dev_bind_address, dev_cluster};
 
 use crate::base::failure::Failure;
 use crate::cli::{AgentArgs, ConfigArgs};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use bruit_udp::core::election::Leadership;
-use bruit_udp::core::quorum::{NodeStatus, Roster, RosterChange, Seat};
-use bruit_udp::core::{Node, NodeId, Rejected, Time};
+use bruit::core::election::Leadership;
+use bruit::core::quorum::{NodeStatus, Roster, RosterChange, Seat};
+use bruit::core::{Node, NodeId, Rejected, Time};
 
 use crate::base::label::{harmless, node_label};
 use crate::base::voters::{has_left, is_live, roster_node_label};

@@ -5,12 +5,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bruit_driver::clock::calendar_nanos;
-use bruit_driver::metrics::gauges::queue_usage;
-use bruit_udp::core::limits::{KEY_BYTES_MAX, TOPIC_BYTES_MAX};
-use bruit_udp::core::quorum::RosterChange;
-use bruit_udp::core::{Broadcast, Command, Field, MemberState, Node, NodeId, Readiness, Rejected};
-use bruit_udp::{Bruit, ElectionMode, Leadership, RegisterRequest, Retire};
+use bruit::Bruit;
+use bruit::coordination::Leadership;
+use bruit::core::limits::{KEY_BYTES_MAX, TOPIC_BYTES_MAX};
+use bruit::core::quorum::RosterChange;
+use bruit::core::{Broadcast, Command, Field, MemberState, Node, NodeId, Readiness, Rejected};
+use bruit::data::RegisterRequest;
+use bruit::internal::clock::calendar_nanos;
+use bruit::internal::metrics::gauges::queue_usage;
+use bruit::settings::{ElectionMode, Retire};
 
 use crate::base::duration::millis;
 use crate::base::failure::error_chain;
@@ -62,7 +65,7 @@ pub(crate) struct RequestHandler {
     pub(crate) locks: Arc<Locks>,
     /// The member names that were passed to `--voters`.
     pub(crate) voters: Vec<String>,
-    pub(crate) transport: bruit_driver::Transport,
+    pub(crate) transport: bruit::transport::Transport,
 }
 
 impl RequestHandler {

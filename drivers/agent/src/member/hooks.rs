@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{io, thread};
 
-use bruit_driver::log::change_name;
-use bruit_udp::core::election::Leadership;
-use bruit_udp::core::{MessageId, NodeId, Notice, Reply};
-use bruit_udp::{Bruit, DriverNotice, Notices};
+use bruit::core::election::Leadership;
+use bruit::core::{MessageId, NodeId, Notice, Reply};
+use bruit::internal::log::change_name;
+use bruit::{Bruit, DriverNotice, Notices};
 use serde::Serialize;
 use serde_json::json;
 use tracing::Level;

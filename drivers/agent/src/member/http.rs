@@ -138,7 +138,7 @@ fn route(method: &Method, uri: &Uri, handler: &RequestHandler) -> Response<Full<
             let labels = if omit_labels { Labels::Scraper } else { Labels::Own };
             respond(
                 StatusCode::OK,
-                bruit_udp::Metrics::CONTENT_TYPE,
+                bruit::Metrics::CONTENT_TYPE,
                 prometheus::render(&handler.stats(), labels),
             )
         }

@@ -3,8 +3,8 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use bruit_driver::{QueueLimits, Readers};
-use bruit_udp::{DriverNotice, Notices};
+use bruit::internal::{QueueLimits, Readers};
+use bruit::{DriverNotice, Notices};
 
 /// The set of notice readers, shared by all threads of the agent.
 #[derive(Debug)]

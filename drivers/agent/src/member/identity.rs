@@ -1,7 +1,7 @@
 //! The local member's name and its source, which messages about name conflicts include.
 
-use bruit_driver::StateDir;
-use bruit_driver::options::default_name;
+use bruit::internal::StateDir;
+use bruit::internal::options::default_name;
 
 use crate::base::label::harmless;
 use crate::cli::AgentArgs;

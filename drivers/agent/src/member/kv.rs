@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 use std::{iter, thread};
 
-use bruit_udp::KvUpdate;
-use bruit_udp::core::{Answer, Command, Expect, Rejected, Write};
+use bruit::core::{Answer, Command, Expect, Rejected, Write};
+use bruit::data::KvUpdate;
 
 use crate::base::label::quoted;
 use crate::member::control::Caller;
@@ -172,9 +172,9 @@ fn replies(update: KvUpdate) -> Vec<Reply> {
 
 #[cfg(test)]
 mod tests {
-    use bruit_udp::KvFollower;
-    use bruit_udp::core::limits::CHANGES_MAX;
-    use bruit_udp::core::{Boot, Config, Event, Node, NodeId, Time};
+    use bruit::core::limits::CHANGES_MAX;
+    use bruit::core::{Boot, Config, Event, Node, NodeId, Time};
+    use bruit::internal::KvFollower;
 
     use super::*;
 

@@ -36,7 +36,7 @@ struct PersistedTags {
 impl LocalTags {
     /// Merges the configured tags with the persisted tags. Also returns a warning if the file is unreadable.
     pub(crate) fn load(state: Option<&Path>, given: Tags) -> (Self, Option<String>) {
-        let file = state.map(|dir| bruit_driver::anchored(dir).join(FILE));
+        let file = state.map(|dir| bruit::internal::anchored(dir).join(FILE));
         let (persisted, warning) = match file.as_deref().map(read).transpose() {
             Ok(persisted) => (persisted.flatten(), None),
             Err(error) => (None, Some(format!("cannot restore the tags of the previous run: {error}"))),

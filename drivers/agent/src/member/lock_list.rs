@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use bruit_udp::core::{Command, Notice};
-use bruit_udp::{DriverNotice, Leadership, LockLine};
+use bruit::DriverNotice;
+use bruit::coordination::{Leadership, LockLine};
+use bruit::core::{Command, Notice};
 
 use crate::base::duration::millis;
 use crate::base::label::node_label;

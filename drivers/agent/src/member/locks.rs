@@ -18,9 +18,9 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use std::{future, io, thread};
 
-use bruit_udp::core::locks::stop_grace;
-use bruit_udp::core::{MemberState, Notice};
-use bruit_udp::{Bruit, DriverNotice};
+use bruit::core::locks::stop_grace;
+use bruit::core::{MemberState, Notice};
+use bruit::{Bruit, DriverNotice};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime;
 use tokio::sync::{Semaphore, watch};

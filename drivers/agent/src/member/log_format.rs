@@ -1,17 +1,19 @@
 //! The agent's log: one line per notice, as text or JSON. Event names, levels and messages come from
-//! [`bruit_driver::log`]. This module adds the JSON fields, and remedies that name options and commands.
+//! [`bruit::internal::log`]. This module adds the JSON fields, and remedies that name options and commands.
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "each function handles only some notices")]
 
 use std::net::SocketAddr;
 
-use bruit_driver::log::{self, Kind, Words};
-use bruit_udp::core::broadcast::Reached;
-use bruit_udp::core::election::Leadership;
-use bruit_udp::core::locks::LockState;
-use bruit_udp::core::registers::RegisterState;
-use bruit_udp::core::{Config, NodeId, Notice};
-use bruit_udp::{DriverNotice, Trouble};
+use bruit::DriverNotice;
+use bruit::core::broadcast::Reached;
+use bruit::core::election::Leadership;
+use bruit::core::locks::LockState;
+use bruit::core::registers::RegisterState;
+use bruit::core::{Config, NodeId, Notice};
+use bruit::errors::Trouble;
+use bruit::internal::log;
+use bruit::internal::log::{Kind, Words};
 use clap::ValueEnum;
 use serde_json::{Value, json};
 use tracing::Level;
@@ -382,9 +384,9 @@ pub(crate) fn reload_line(reloaded: &Result<ReloadView, String>) -> Line {
 
 #[cfg(test)]
 mod tests {
-    use bruit_udp::core::quorum::NodeStatus;
-    use bruit_udp::core::wire::KeyIds;
-    use bruit_udp::core::{Incarnation, KeyId};
+    use bruit::core::quorum::NodeStatus;
+    use bruit::core::wire::KeyIds;
+    use bruit::core::{Incarnation, KeyId};
     use clap::Parser;
 
     use super::*;

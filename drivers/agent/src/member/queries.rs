@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use bruit_udp::core::{Command, MessageId, NodeId, Notice, Query};
-use bruit_udp::{DriverNotice, core};
+use bruit::core::{Command, MessageId, NodeId, Notice, Query};
+use bruit::{DriverNotice, core};
 
 use crate::base::bytes::Bytes;
 use crate::base::duration::millis;

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use bruit_driver::health::warning_id;
-use bruit_udp::DriverNotice;
-use bruit_udp::core::{NodeId, Notice, Slot};
+use bruit::DriverNotice;
+use bruit::core::{NodeId, Notice, Slot};
+use bruit::internal::health::warning_id;
 
 use crate::base::duration::millis;
 use crate::base::label::redact_keys;
@@ -155,7 +155,7 @@ impl RecentActivity {
 
 #[cfg(test)]
 mod tests {
-    use bruit_udp::core::{Boot, Command, Config, Event, MemberChange, Node, PingId, Time};
+    use bruit::core::{Boot, Command, Config, Event, MemberChange, Node, PingId, Time};
     use serde_json::json;
 
     use super::*;

@@ -3,10 +3,12 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bruit_driver::KeyFileError;
-use bruit_udp::core::Time;
-use bruit_udp::core::limits::ENDS_KEYS_AFTER;
-use bruit_udp::{Bruit, Retire, RotateError};
+use bruit::Bruit;
+use bruit::core::Time;
+use bruit::core::limits::ENDS_KEYS_AFTER;
+use bruit::errors::RotateError;
+use bruit::internal::KeyFileError;
+use bruit::settings::Retire;
 
 use crate::base::failure::error_chain;
 use crate::protocol::rotation::RotatedView;

@@ -3,9 +3,9 @@
 use std::iter;
 use std::time::Duration;
 
-use bruit_udp::StoreUpdate;
-use bruit_udp::core::store::Change;
-use bruit_udp::core::{Node, Rejected};
+use bruit::core::store::Change;
+use bruit::core::{Node, Rejected};
+use bruit::data::StoreUpdate;
 
 use crate::base::bytes::Bytes;
 use crate::base::label::{node_label, quoted};
@@ -170,9 +170,9 @@ fn replies(node: &Node, update: StoreUpdate) -> Vec<Reply> {
 
 #[cfg(test)]
 mod tests {
-    use bruit_udp::Follower;
-    use bruit_udp::core::limits::CHANGES_MAX;
-    use bruit_udp::core::{Boot, Command, Config, Event, NodeId, Time, Write};
+    use bruit::core::limits::CHANGES_MAX;
+    use bruit::core::{Boot, Command, Config, Event, NodeId, Time, Write};
+    use bruit::internal::Follower;
 
     use super::*;
 

@@ -2,9 +2,9 @@
 
 use std::sync::mpsc::RecvTimeoutError;
 
-use bruit_udp::core::broadcast::Reached;
-use bruit_udp::core::{Broadcast, MessageId, Notice};
-use bruit_udp::{DriverNotice, Notices};
+use bruit::core::broadcast::Reached;
+use bruit::core::{Broadcast, MessageId, Notice};
+use bruit::{DriverNotice, Notices};
 
 use crate::base::label::node_label;
 use crate::member::control::{Caller, DISCONNECTED_MESSAGE, LIVENESS_CHECK_INTERVAL};

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use bruit_udp::DriverNotice;
-use bruit_udp::core::{KeyId, MemberState, Node, NodeId, Notice};
+use bruit::DriverNotice;
+use bruit::core::{KeyId, MemberState, Node, NodeId, Notice};
 
 use crate::base::duration::millis;
 use crate::base::label::node_label;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use bruit_udp::core::{Notice, Slot};
-use bruit_udp::{Bruit, DriverNotice, Notices};
+use bruit::core::{Notice, Slot};
+use bruit::{Bruit, DriverNotice, Notices};
 use serde_json::json;
 use tracing::Level;
 

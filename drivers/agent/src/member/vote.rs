@@ -1,8 +1,8 @@
 //! Messages that explain how a leave affects this member's vote.
 
-use bruit_udp::LeftForGood;
-use bruit_udp::core::quorum::Reason;
-use bruit_udp::core::{Node, Rejected};
+use bruit::core::quorum::Reason;
+use bruit::core::{Node, Rejected};
+use bruit::membership::LeftForGood;
 
 use crate::base::label::node_label;
 use crate::base::voters::is_voter;

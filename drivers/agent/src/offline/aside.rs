@@ -4,7 +4,7 @@
 use std::io::{IsTerminal, Write, stdout};
 use std::path::Path;
 
-use bruit_driver::state::Aside;
+use bruit::internal::state::Aside;
 use serde_json::{Value, json};
 
 use crate::base::bytes::Bytes;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use bruit_driver::{KeyFile, new_key};
+use bruit::settings::{KeyFile, new_key};
 use serde_json::json;
 
 use crate::base::failure::Failure;

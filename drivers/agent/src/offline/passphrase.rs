@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, Read, stdin};
 
 use argon2::{Algorithm, Argon2, Params, Version};
-use bruit_udp::Key;
+use bruit::settings::Key;
 use unicode_normalization::UnicodeNormalization as _;
 use zeroize::Zeroizing;
 

@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use bruit_udp::core::election::Leadership;
-use bruit_udp::core::{Node, Time};
+use bruit::core::election::Leadership;
+use bruit::core::{Node, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::base::label::node_label;

@@ -13,8 +13,8 @@
 
 use std::time::Duration;
 
-use bruit_udp::core::quorum::Reason;
-use bruit_udp::core::{MemberState, Node, Readiness, SyncWait, Time};
+use bruit::core::quorum::Reason;
+use bruit::core::{MemberState, Node, Readiness, SyncWait, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::base::duration::{format_ms, millis};

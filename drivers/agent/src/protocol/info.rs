@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use bruit_driver::Transport;
-use bruit_udp::core::{Node, Time};
+use bruit::core::{Node, Time};
+use bruit::transport::Transport;
 use serde::{Deserialize, Serialize};
 
 use crate::base::duration::{format_ms, millis};

@@ -1,6 +1,6 @@
 //! The distribution of encryption keys among the members, for `bruit keyring`.
 
-use bruit_udp::core::{KeyId, MemberState, Node};
+use bruit::core::{KeyId, MemberState, Node};
 use serde::{Deserialize, Serialize};
 
 use crate::base::label::node_label;

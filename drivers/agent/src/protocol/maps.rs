@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bruit_udp::core::kv::{Change, Entry};
-use bruit_udp::core::store::Value;
-use bruit_udp::core::{Expect, MemberState, Node, NodeId, Write};
+use bruit::core::kv::{Change, Entry};
+use bruit::core::store::Value;
+use bruit::core::{Expect, MemberState, Node, NodeId, Write};
 use serde::{Deserialize, Serialize};
 
 use crate::base::bytes::Bytes;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use bruit_udp::core::{Member, MemberState, Node, Route, Time};
+use bruit::core::{Member, MemberState, Node, Route, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::base::duration::millis;

@@ -1,6 +1,6 @@
 //! Broadcasts, lost broadcasts and the usage of the broadcast queues, for display.
 
-use bruit_udp::core::{MessageId, NodeId};
+use bruit::core::{MessageId, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::base::bytes::{Bytes, escaped};

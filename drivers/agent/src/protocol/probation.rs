@@ -1,7 +1,7 @@
 //! Flap damping, or probation: a member that has failed and recovered too often, or whose link is bad, is
 //! reported as down for a while after it recovers (rules B14 and B29).
 
-use bruit_udp::core::{Member, Node, NodeId, Time};
+use bruit::core::{Member, Node, NodeId, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::base::duration::{format_ms, millis};

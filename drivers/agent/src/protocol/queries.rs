@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use bruit_udp::core;
-use bruit_udp::core::limits::QUERY_BYTES_MAX;
+use bruit::core;
+use bruit::core::limits::QUERY_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
 use crate::base::bytes::Bytes;

@@ -1,8 +1,8 @@
 //! The response of `bruit keyring rotate`.
 
-use bruit_udp::Retire;
-use bruit_udp::core::wire::KeyIds;
-use bruit_udp::core::{KeyId, Member, MemberState, Node};
+use bruit::core::wire::KeyIds;
+use bruit::core::{KeyId, Member, MemberState, Node};
+use bruit::settings::Retire;
 use serde::{Deserialize, Serialize};
 
 use crate::base::duration::{format_ms, millis};

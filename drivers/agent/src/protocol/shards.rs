@@ -1,8 +1,8 @@
 //! Shard sets, as the member maps describe them. The agent opens no set.
 
-use bruit_driver::metrics::gauges::{shard_count_source, unowned};
-use bruit_udp::core::shards::Participant;
-use bruit_udp::core::{MemberState, Node};
+use bruit::core::shards::Participant;
+use bruit::core::{MemberState, Node};
+use bruit::internal::metrics::gauges::{shard_count_source, unowned};
 use serde::{Deserialize, Serialize};
 
 use crate::base::format::state_name;

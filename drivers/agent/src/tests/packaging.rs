@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use bruit_driver::options::MEMBER_VARIABLES;
+use bruit::internal::options::MEMBER_VARIABLES;
 use clap::CommandFactory;
 
 use crate::cli::Cli;

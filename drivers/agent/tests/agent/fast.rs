@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bruit_udp::{Bruit, Config, ShardSet};
+use bruit::{Bruit, Config, ShardSet};
 
 use crate::support::{Agent, cluster_name, wait_until};
 use crate::warnings::await_warning;

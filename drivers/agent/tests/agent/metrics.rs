@@ -49,7 +49,7 @@ fn metrics_reflect_leadership_and_held_locks() {
 
     holder.request(LOCK);
     await_metrics(&agent, &["is_leader", "leader_changes_total", "locks_held", "locks_acquired_total"], 1);
-    let lease = bruit_udp::Config::local("any").election.lease;
+    let lease = bruit::Config::local("any").election.lease;
     assert_eq!(u128::from(scrape(&agent)["lease_term_ms"]), lease.as_millis());
 
     holder.request(r#"{"do":"release_lock"}"#);

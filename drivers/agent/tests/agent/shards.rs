@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bruit_udp::{Bruit, Config, ShardSet};
+use bruit::{Bruit, Config, ShardSet};
 use serde_json::{Value, json};
 
 use crate::metrics::await_metrics;

@@ -5,7 +5,7 @@ use std::net::UdpSocket;
 use std::path::Path;
 use std::time::Duration;
 
-use bruit_udp::{Bruit, Config};
+use bruit::{Bruit, Config};
 use tempfile::TempDir;
 
 use crate::support::{Agent, DOCS, cluster_name, command, wait_until};

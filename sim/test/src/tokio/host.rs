@@ -5,7 +5,7 @@ use core::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
-use bruit_driver::Runtime as _;
+use bruit::tokio::Runtime as _;
 
 use super::machine::{Machine, Output, Signal, addr_of, lock};
 use crate::base::{Index, Random};

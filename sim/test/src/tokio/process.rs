@@ -9,9 +9,9 @@ use core::{fmt, iter, mem};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use bruit::errors::Trouble;
+use bruit::internal::simulator::SimulatedNode;
 use bruit_core::{Action, Boot, Node, Slot, Time};
-use bruit_driver::Trouble;
-use bruit_driver::simulator::SimulatedNode;
 
 use super::environment::HostSettings;
 use super::executor::{Executor, Main, Task};

@@ -3,8 +3,8 @@
 use core::time::Duration;
 use std::sync::{Arc, Mutex};
 
-use bruit_driver::Schedule;
-use bruit_tokio::Builder;
+use bruit::Schedule;
+use bruit::tokio::Builder;
 
 use super::{Host, check};
 use crate::base::Index;

@@ -14,8 +14,9 @@ use std::process::Command;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use bruit_tokio::core::Config;
-use bruit_tokio::{Bruit, Builder, Leadership};
+use bruit::coordination::Leadership;
+use bruit::core::Config;
+use bruit::tokio::{Bruit, Builder};
 use tokio::task::JoinSet;
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;

@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bruit_tokio::{Bruit, Builder, ShardSet, ShardTasks};
+use bruit::ShardSet;
+use bruit::tokio::{Bruit, Builder, ShardTasks};
 
 use crate::Result;
 use crate::measure::Echo;

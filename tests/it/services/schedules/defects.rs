@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, UNIX_EPOCH};
 
+use bruit::internal::schedule::{Holder, Occurrence, RequestFailure, run_next};
 use bruit::tokio::errors::Rejected;
 use bruit::tokio::{Bruit, Registers, Singleton, SingletonTask, TaskResult};
-use bruit_driver::schedule::{Holder, Occurrence, RequestFailure, run_next};
 use serde_json::Value;
 
 use super::jobs::{Attempt, Job, seconds};

@@ -14,7 +14,7 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant, SystemTime};
 use std::{env, io, iter};
 
-use bruit_driver::Schedule;
+use bruit::Schedule;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use nix::poll::PollTimeout;
@@ -22,7 +22,7 @@ use rustix::fs::{Access, access};
 use rustix::process::{self, Pid, WaitOptions};
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 
-use bruit_udp::core::Backoff;
+use bruit::core::Backoff;
 
 use super::signals::{SignalPipe, not_ignored};
 use super::stderr::warn_if_writable;

@@ -4,8 +4,10 @@ use std::ops::ControlFlow;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bruit_udp::core::admin::{AdminOp, AdminRequest, AdminResponse};
-use bruit_udp::{AdminError, Bruit, Node, NodeId};
+use bruit::core::admin::{AdminOp, AdminRequest, AdminResponse};
+use bruit::diagnostics::Node;
+use bruit::errors::AdminError;
+use bruit::{Bruit, NodeId};
 
 use crate::base::label::quoted;
 use crate::member::control::Caller;

@@ -5,8 +5,9 @@ use std::io::{self, BufRead as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use bruit_driver::Follows;
-use bruit_udp::{Bruit, DriverNotice, Follow, Notices, RecvError};
+use bruit::errors::RecvError;
+use bruit::internal::Follows;
+use bruit::{Bruit, DriverNotice, Follow, Notices};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{RecvFlags, SendFlags, recv, send};
 

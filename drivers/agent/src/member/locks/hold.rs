@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use bruit_udp::Lock;
-use bruit_udp::core::locks::stop_grace;
-use bruit_udp::core::{Node, Phase, Time};
+use bruit::Lock;
+use bruit::core::locks::stop_grace;
+use bruit::core::{Node, Phase, Time};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::time::Instant;

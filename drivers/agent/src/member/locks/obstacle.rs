@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use bruit_udp::core::election::WaitReason;
-use bruit_udp::core::quorum::Reason;
-use bruit_udp::core::{MemberState, Node, NodeId, Rejected, Time};
-use bruit_udp::{Leadership, LockState};
+use bruit::coordination::{Leadership, LockState};
+use bruit::core::election::WaitReason;
+use bruit::core::quorum::Reason;
+use bruit::core::{MemberState, Node, NodeId, Rejected, Time};
 
-use bruit_driver::health::wait_remedy;
+use bruit::internal::health::wait_remedy;
 
 use crate::base::duration::{format_ms, millis};
 use crate::base::label::node_label;

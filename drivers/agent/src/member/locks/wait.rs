@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use bruit_udp::Lock;
-use bruit_udp::core::Rejected;
+use bruit::Lock;
+use bruit::core::Rejected;
 use tokio::time::Instant;
 
 use super::client::Event;

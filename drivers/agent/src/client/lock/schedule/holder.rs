@@ -8,9 +8,9 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use bruit_driver::clock::calendar_nanos;
-use bruit_driver::schedule::{Holder, Occurrence, RequestFailure, Schedule, run_next_blocking};
-use bruit_udp::TaskResult;
+use bruit::TaskResult;
+use bruit::internal::clock::calendar_nanos;
+use bruit::internal::schedule::{Holder, Occurrence, RequestFailure, Schedule, run_next_blocking};
 use nix::poll::PollTimeout;
 use rustix::io::Errno;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};

@@ -1,0 +1,67 @@
+//! The callers that wait for the results of commands.
+
+use std::collections::BTreeMap;
+
+use bruit_core::admin::{AdminError, AdminResponse};
+use bruit_core::requests::{RequestId, TakenRequest};
+use bruit_core::{Answer, PingId, Rejected};
+
+use super::PingResult;
+use super::register_callers::{self, RegisterCallers};
+use crate::base::oneshot::ResultSender;
+use crate::error::RequestError;
+
+type RequestCaller = ResultSender<Vec<u8>, RequestError>;
+type AdminCaller = ResultSender<AdminResponse, AdminError>;
+
+/// Who has issued the command of a step. The step must know, because the result can follow at once.
+#[derive(Debug, Default)]
+pub(super) enum Issuer {
+    /// The application or the driver, which read the notices.
+    #[default]
+    Reader,
+    Register(register_callers::Caller),
+    Request(RequestCaller),
+    Admin(AdminCaller),
+    /// The task of a shard, which takes a request.
+    ShardTask,
+}
+
+/// What a step returns to its issuer.
+#[derive(Debug, Default)]
+pub(super) struct StepResult {
+    pub(super) answer: Option<Result<Answer, Rejected>>,
+    /// Present only for [`Issuer::ShardTask`].
+    pub(super) taken: Option<TakenRequest>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Callers {
+    pub(super) registers: RegisterCallers,
+    pub(super) requests: BTreeMap<RequestId, RequestCaller>,
+    pub(super) admin: BTreeMap<RequestId, AdminCaller>,
+    pub(super) pings: BTreeMap<PingId, Option<PingResult>>,
+}
+
+impl Callers {
+    /// Takes over the issuer if the answer has the id of its request.
+    pub(super) fn on_accepted(&mut self, answer: Answer, issuer: &mut Issuer) {
+        match (std::mem::take(issuer), answer) {
+            (Issuer::Register(caller), Answer::Requested(id)) => self.registers.on_accepted(id, caller),
+            (Issuer::Request(caller), Answer::RequestStarted(id)) => drop(self.requests.insert(id, caller)),
+            (Issuer::Admin(caller), Answer::RequestStarted(id)) => drop(self.admin.insert(id, caller)),
+            (other, _) => *issuer = other,
+        }
+    }
+
+    /// Fails all requests, because the node handles no further events.
+    pub(super) fn on_stopped(&mut self) {
+        self.registers.on_stopped();
+        for caller in std::mem::take(&mut self.requests).into_values() {
+            caller.send(Err(RequestError::Unknown));
+        }
+        for caller in std::mem::take(&mut self.admin).into_values() {
+            caller.send(Err(AdminError::Unknown));
+        }
+    }
+}

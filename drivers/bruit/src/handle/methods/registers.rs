@@ -1,0 +1,254 @@
+//! The methods of the handle to the registers.
+
+/// Defines the methods that the blocking and the async `Registers` share. The async driver passes `async
+/// await`.
+///
+/// The type must have a field `client: Arc<RegisterClient<_>>`. The functions `wait`, `wait_timeout` and
+/// `sleep` must be in scope, and so must the types in the signatures.
+macro_rules! register_methods {
+    ($($async:tt $await:tt)?) => {
+        /// Returns a handle whose requests fail once the registers have recorded a higher token of the same
+        /// lock. Each request records its token, so even a read stops all earlier holders from writing.
+        ///
+        /// [`Lock::registers`](super::Lock::registers) and [`Shard::registers`](super::Shard::registers)
+        /// choose the fence for you. Requests without a fence are never checked.
+        ///
+        /// A request can take longer than the lock's time to stop, so check the token again afterwards.
+        ///
+        /// The registers record the tokens of 16,384 locks, and then drop the oldest fence of a free lock. A
+        /// holder with a lower token that has not used the registers yet then gets `Fenced`, and loses its
+        /// lock.
+        #[must_use]
+        pub fn fenced(&self, fence: Fence) -> Self {
+            Self::new(self.client.fenced(fence))
+        }
+
+        /// Returns a handle whose requests each end within `timeout`. It cannot extend `registers.timeout`.
+        ///
+        /// Use it instead of abandoning a call, which cancels nothing. A write that cannot be sent in time is
+        /// withdrawn, and fails as `Unavailable` or `Rejected`: it was not applied. Under overload that
+        /// happens early, so that the other writes still succeed. A sent write without a result fails as
+        /// `Unknown`.
+        #[must_use]
+        #[doc(alias("timeout", "deadline"))]
+        pub fn within(&self, timeout: ::core::time::Duration) -> Self {
+            Self::new(self.client.within(timeout))
+        }
+
+        /// Reads a register. The result reflects every write that has succeeded before this call, on any
+        /// member.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`request`](Self::request).
+        pub $($async)? fn get(&self, key: impl Into<String>) -> Result<Option<Register>, RegisterError> {
+            let RegisterResponse::Value(register) = self.request(RegisterRequest::get(key))$(.$await)?? else {
+                return Err(RegisterErrorKind::Unknown.into());
+            };
+            Ok(register)
+        }
+
+        /// Reads a register like [`get`](Self::get), and deserialises it from JSON.
+        ///
+        /// # Errors
+        ///
+        /// Fails like `get`, or if the value is not valid JSON for `T`.
+        pub $($async)? fn get_json<T: serde::de::DeserializeOwned>(
+            &self,
+            key: impl Into<String>,
+        ) -> Result<Option<T>, crate::error::ValueError> {
+            self.get(key)$(.$await)??.map(|register| crate::error::json::from_json(&register.value)).transpose()
+        }
+
+        /// Serialises a value as JSON, and writes it like [`put`](Self::put).
+        ///
+        /// If the value depends on the current one, use [`update_json`](Self::update_json). Otherwise a write
+        /// between your read and this call is lost.
+        ///
+        /// # Errors
+        ///
+        /// Fails like `put`, or if the value cannot be serialised.
+        pub $($async)? fn put_json(
+            &self,
+            key: impl Into<String>,
+            value: &impl serde::Serialize,
+        ) -> Result<Version, crate::error::ValueError> {
+            let bytes = crate::error::json::to_json(value)?;
+            Ok(self.put(key, bytes)$(.$await)??)
+        }
+
+        /// Reads registers like [`list`](Self::list), and deserialises each from JSON.
+        ///
+        /// # Errors
+        ///
+        /// Fails like `list`, or if a value is not valid JSON for `T`.
+        pub $($async)? fn list_json<T: serde::de::DeserializeOwned>(
+            &self,
+            prefix: impl Into<String>,
+        ) -> Result<std::collections::BTreeMap<String, T>, crate::error::ValueError> {
+            let registers = self.list(prefix)$(.$await)??;
+            registers.into_iter().map(|(key, register)| Ok((key, crate::error::json::from_json(&register.value)?))).collect()
+        }
+
+        /// Reads all registers that start with `prefix`, as one atomic snapshot.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`request`](Self::request).
+        pub $($async)? fn list(
+            &self,
+            prefix: impl Into<String>,
+        ) -> Result<std::collections::BTreeMap<String, Register>, RegisterError> {
+            let RegisterResponse::List(rows) = self.request(RegisterRequest::list(prefix))$(.$await)?? else {
+                return Err(RegisterErrorKind::Unknown.into());
+            };
+            Ok(rows.into_iter().collect())
+        }
+
+        /// Writes a register, and returns its new version once a majority of the voters has stored it.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`request`](Self::request).
+        pub $($async)? fn put(
+            &self,
+            key: impl Into<String>,
+            value: impl Into<Vec<u8>>,
+        ) -> Result<Version, RegisterError> {
+            self.write(RegisterRequest::put(key, value))$(.$await)?
+        }
+
+        /// Writes a register only if it has the expected version, or no value (compare-and-set).
+        ///
+        /// # Errors
+        ///
+        /// Fails with [`Conflict`](RegisterErrorKind::Conflict) if the condition does not hold, and for the
+        /// same reasons as [`request`](Self::request).
+        #[doc(alias("cas", "compare-and-set", "compare-and-swap"))]
+        pub $($async)? fn put_if(
+            &self,
+            key: impl Into<String>,
+            value: impl Into<Vec<u8>>,
+            expect: Expect,
+        ) -> Result<Version, RegisterError> {
+            self.write(RegisterRequest::put(key, value).expect(expect))$(.$await)?
+        }
+
+        /// Deletes a register. Deleting a missing register succeeds.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`request`](Self::request).
+        pub $($async)? fn delete(&self, key: impl Into<String>) -> Result<(), RegisterError> {
+            self.delete_if(key, Expect::Anything)$(.$await)?
+        }
+
+        /// Deletes a register only if it has the expected version.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`put_if`](Self::put_if).
+        pub $($async)? fn delete_if(&self, key: impl Into<String>, expect: Expect) -> Result<(), RegisterError> {
+            self.write(RegisterRequest::delete(key).expect(expect))$(.$await)?.map(drop)
+        }
+
+        /// Atomically replaces the value of a register with `change(current)`, and returns the new value.
+        ///
+        /// If another write intervenes, the update starts again after a random delay. `change` can therefore
+        /// run several times, and should have no side effects. The last attempt, one read and one write,
+        /// starts at most `registers.timeout` after the first conflict.
+        ///
+        /// # Errors
+        ///
+        /// Fails with [`Conflict`](RegisterErrorKind::Conflict), without a change, if every attempt has a
+        /// conflict. Also fails for the same reasons as [`request`](Self::request). A write with an
+        /// [unknown outcome](RegisterErrorKind::Unknown) is not retried, because it could take effect twice.
+        pub $($async)? fn update<V: AsRef<[u8]>>(
+            &self,
+            key: impl Into<String>,
+            mut change: impl FnMut(Option<&[u8]>) -> V,
+        ) -> Result<V, RegisterError> {
+            self.try_update(key, |current| Ok(change(current)))$(.$await)?
+        }
+
+        /// Like [`update`](Self::update), for a value that is stored as JSON.
+        ///
+        /// # Errors
+        ///
+        /// Fails like `update`, or if the value is not valid JSON for `T`.
+        pub $($async)? fn update_json<T: serde::Serialize + serde::de::DeserializeOwned>(
+            &self,
+            key: impl Into<String>,
+            mut change: impl FnMut(Option<T>) -> T,
+        ) -> Result<T, crate::error::ValueError> {
+            let change_bytes =
+                move |current: Option<&[u8]>| crate::error::json::to_json(&change(current.map(crate::error::json::from_json).transpose()?));
+            crate::error::json::from_json(&self.try_update(key, change_bytes)$(.$await)??)
+        }
+
+        /// Like [`update`](Self::update), for a function that can fail, such as one that parses the value.
+        ///
+        /// # Errors
+        ///
+        /// Returns the error of `change` without writing, or fails like [`update`](Self::update).
+        pub $($async)? fn try_update<V: AsRef<[u8]>, E: From<RegisterError>>(
+            &self,
+            key: impl Into<String>,
+            mut change: impl FnMut(Option<&[u8]>) -> Result<V, E>,
+        ) -> Result<V, E> {
+            let key: String = key.into();
+            let mut conflicts = crate::handle::registers::UpdateConflicts::default();
+
+            loop {
+                let current = self.get(key.clone())$(.$await)??;
+                let value = change(current.as_ref().map(|register| register.value.as_slice()))?;
+                let expect = current.map_or(Expect::Nothing, |register| Expect::Version(register.version));
+
+                let request = RegisterRequest::put(key.clone(), value.as_ref()).expect(expect);
+                let Err(error) = self.write(request)$(.$await)? else { return Ok(value) };
+                let delay = self.client.retry_delay(error, &mut conflicts)?;
+                sleep(delay)$(.$await)?;
+            }
+        }
+
+        /// Runs any request. If this handle has a fence, that fence replaces the request's.
+        ///
+        /// A request waits for at most `registers.timeout`. If 64 or more requests are in flight, it may
+        /// first wait up to that long in a queue. A fenced read with an unknown outcome is repeated once.
+        ///
+        /// A write fails as `Unavailable` once it has waited for half of the timeout behind this member's
+        /// earlier writes to its key.
+        ///
+        /// # Errors
+        ///
+        /// | [Kind](RegisterError::kind) | Cause |
+        /// |---|---|
+        /// | [`Conflict`](RegisterErrorKind::Conflict) | The condition of a write does not hold. |
+        /// | [`Fenced`](RegisterErrorKind::Fenced) | A later holder of the lock has used the registers. |
+        /// | [`Rejected`](RegisterErrorKind::Rejected) | A limit, no voters, or a stopped node. |
+        /// | [`Unavailable`](RegisterErrorKind::Unavailable) | A timeout without any effect. |
+        /// | [`Unknown`](RegisterErrorKind::Unknown) | **The request may have taken effect.** Read the key. |
+        pub $($async)? fn request(&self, request: RegisterRequest) -> Result<RegisterResponse, RegisterError> {
+            wait(self.client.start(request))$(.$await)?
+        }
+
+        /// Returns whether the registers serve this member, and if not, why.
+        ///
+        /// If they are in use, this method tests them with a read, for at most a second. It never creates
+        /// them.
+        #[must_use]
+        pub $($async)? fn state(&self) -> RegisterState {
+            let Some(probe) = self.client.start_probe() else { return self.client.state_after_probe(None) };
+            let result = wait_timeout(probe, crate::handle::registers::REGISTER_PROBE_TIMEOUT)$(.$await)?;
+            self.client.state_after_probe(result.as_ref())
+        }
+
+        $($async)? fn write(&self, request: RegisterRequest) -> Result<Version, RegisterError> {
+            // The kind of response comes from the leader, so a mismatch must not cause a panic.
+            let RegisterResponse::Written(version) = self.request(request)$(.$await)?? else {
+                return Err(RegisterErrorKind::Unknown.into());
+            };
+            Ok(version)
+        }
+    };
+}

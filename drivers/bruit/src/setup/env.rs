@@ -1,0 +1,620 @@
+//! Reads the settings of a library member from the agent's environment variables.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bruit_core::limits::ZONE_BYTES_MAX;
+use bruit_core::{Config, ElectionMode, Layers, NodeId, Phase};
+
+use crate::base::seed::split_list;
+use crate::base::text::shortened;
+use crate::disk::journal::JournalSettings;
+use crate::disk::keyring::Keys;
+use crate::disk::state::StateDir;
+use crate::driver::Driver;
+use crate::error::{StartError, with_sources};
+use crate::options::{
+    self, AGENT_VARIABLES, Choices, DEV_NAME, FILE_VARIABLE, MEMBER_VARIABLES, Naming, Spelling,
+    TEXT_VARIABLE,
+};
+use crate::platform::runtime::Runtime;
+use crate::setup::NodeSetup;
+use crate::setup::env_choices::EnvChoices;
+use crate::socket::membership::Interface;
+use crate::socket::multicast::Multicast;
+
+/// How long `connect` waits for the join after the start. The seeds have been contacted by then, so one that
+/// runs needs only a few round trips.
+pub(crate) const JOIN_WAIT: Duration = Duration::from_secs(1);
+
+/// Returns whether the node has finished its start, so that it accepts all commands.
+#[must_use]
+pub(crate) fn has_started(driver: &Driver) -> bool {
+    !matches!(driver.node().phase(), Phase::Idle | Phase::Waiting)
+}
+
+/// Returns the result of `connect`, once it has waited for the start.
+///
+/// # Errors
+/// The node has stopped.
+pub(crate) fn start_result(driver: &Driver) -> Result<(), StartError> {
+    if driver.is_stopped() {
+        Err(StartError::Stopped { name: driver.monitoring.name.clone() })
+    } else {
+        Ok(())
+    }
+}
+
+/// The settings that the environment gives a builder.
+#[derive(Debug)]
+#[non_exhaustive]
+pub(crate) struct EnvSetup {
+    /// The settings of the node.
+    pub setup: NodeSetup,
+    /// The encryption keys.
+    pub keys: Option<Keys>,
+    /// The names of the first voters.
+    pub voters: Option<Vec<String>>,
+    /// Whether the cluster is new by construction.
+    pub new_cluster: Option<bool>,
+    /// Whether datagrams may be sent in batches.
+    pub gso: Option<bool>,
+}
+
+impl EnvSetup {
+    /// Works like [`read`](Self::read), for a node that runs only these layers.
+    ///
+    /// # Errors
+    /// A variable or a default cannot be honoured.
+    pub(crate) fn read_for(
+        layers: Layers,
+        defaults: BTreeMap<String, String>,
+        runtime: Option<&dyn Runtime>,
+    ) -> Result<Self, StartError> {
+        if let Some(simulator) = runtime.and_then(Runtime::as_bruit_simulator) {
+            return Self::of(layers, defaults, &|name| simulator.variable(name).map(OsString::from));
+        }
+
+        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        for name in names.filter(|name| options::is_unknown_variable(name)) {
+            tracing::warn!(target: "bruit::driver", "the environment variable {name} has no effect: it matches no option");
+        }
+
+        let env = Self::of(layers, defaults, &|name| std::env::var_os(name))?;
+        for warning in &env.setup.env.spelling.warnings {
+            tracing::warn!(target: "bruit::driver", "{warning}");
+        }
+        Ok(env)
+    }
+
+    fn of(
+        layers: Layers,
+        defaults: BTreeMap<String, String>,
+        lookup: Lookup<'_>,
+    ) -> Result<Self, StartError> {
+        let mut variables = Variables { lookup, defaults };
+        variables.reject_unsupported()?;
+
+        // `BRUIT_DEV` decides which defaults apply, so it is checked before the others.
+        let mut spelling = Spelling::for_library();
+        variables.check_spelling("BRUIT_DEV", &mut spelling)?;
+        let is_dev = variables.switch("BRUIT_DEV")?;
+        if is_dev {
+            variables.use_dev_defaults();
+        }
+        variables.choices(is_dev)?.validate(Naming::Variables).map_err(StartError::Variable)?;
+        for name in MEMBER_VARIABLES {
+            variables.check_spelling(name, &mut spelling)?;
+        }
+
+        let mut setup = identity(layers, &variables, config(&variables)?, is_dev)?;
+        read_network(&variables, &mut setup)?;
+        setup.settings.journal = variables.text("BRUIT_JOURNAL")?.map(JournalSettings::new);
+        setup.env.confirm_roster = variables.parse("BRUIT_CONFIRM_ROSTER", options::switch)?;
+        setup.env.lease_term =
+            variables.parse("BRUIT_LEASE_TERM", options::lease_term)?.map(Option::unwrap_or_default);
+        setup.has_persistent_voters = variables.switch("BRUIT_PERSISTENT_VOTERS")?;
+        setup.env.spelling = spelling;
+
+        let voters = variables.parse("BRUIT_VOTERS", options::voters)?.filter(|names| !names.is_empty());
+        let can_vote = layers.has_coordination();
+        let voters = if is_dev && can_vote { Some(vec![setup.settings.name.clone()]) } else { voters };
+        read_election(&variables, voters.is_some() && can_vote, &mut setup.settings.config)?;
+
+        let gso = Some(!variables.switch("BRUIT_NO_GSO")?);
+        Ok(Self { setup, keys: variables.keys()?, voters, new_cluster: Some(is_dev), gso })
+    }
+}
+
+impl NodeSetup {
+    /// Records the flaws in the options that the caller has read itself.
+    #[doc(hidden)]
+    pub fn set_spelling(&mut self, spelling: Spelling) {
+        self.env.spelling = spelling;
+    }
+
+    /// Checks that `connect` does not start a new cluster with a flawed list of voters.
+    ///
+    /// # Errors
+    /// The list is flawed, and the member has neither a stored roster nor a way to find other members.
+    #[doc(hidden)]
+    pub fn check_voters(&self, voters: Option<&[String]>) -> Result<(), StartError> {
+        if !self.contacts().is_empty() || self.peers_file.is_some() {
+            return Ok(());
+        }
+
+        let cluster = &self.settings.config.cluster;
+        let state = self.settings.state_dir.as_deref();
+        self.env
+            .spelling
+            .check_lone_start(voters.unwrap_or_default(), cluster, state)
+            .map_err(StartError::Variable)
+    }
+
+    /// Combines the settings of the election. A value of the program wins over a variable, and both win over the
+    /// switch for persistent voters. A program cannot turn a safety option of the environment off by omitting it.
+    fn choose_election_settings(&mut self) {
+        // A member for development is its own voter, and has no disk.
+        self.has_persistent_voters &= self.env.dev_cluster.is_none();
+
+        let given = self.settings.config.election.clone();
+        if self.has_persistent_voters {
+            self.settings.config = self.settings.config.clone().with_persistent_voters();
+        }
+
+        let election = &mut self.settings.config.election;
+        if let Some(confirms) = self.env.confirm_roster {
+            election.confirm_roster = given.confirm_roster || confirms;
+        }
+        if let Some(term) = self.env.lease_term {
+            election.lease_term = given.lease_term.or_else(|| Some(term).filter(|term| !term.is_zero()));
+        }
+    }
+
+    /// Applies the environment's choices to the final settings.
+    pub(crate) fn apply_env_choices(&mut self) -> Result<(), StartError> {
+        self.choose_election_settings();
+        let settings = &mut self.settings;
+
+        // Only the random name makes it safe to skip the start-up waits.
+        if self.env.dev_cluster.as_ref().is_some_and(|cluster| *cluster != settings.config.cluster) {
+            return Err(invalid("BRUIT_DEV", "the program sets the cluster's name; unset BRUIT_DEV"));
+        }
+
+        // A recreated container has a new host name, but must remain the member that owns its state directory.
+        if self.env.derives_name {
+            let derives_id = settings.id == NodeId::from_name("");
+            let stored = settings.state_dir.as_ref().filter(|_| derives_id).and_then(StateDir::owner_name);
+            settings.name =
+                stored.unwrap_or_else(|| options::default_name(&options::host_name(), &self.bind));
+            if derives_id {
+                settings.id = NodeId::from_name(&settings.name);
+            }
+        }
+        Ok(())
+    }
+}
+
+type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
+
+/// The environment, with the application's defaults behind it.
+struct Variables<'a> {
+    lookup: Lookup<'a>,
+    defaults: BTreeMap<String, String>,
+}
+
+fn invalid(name: &str, reason: impl fmt::Display) -> StartError {
+    StartError::Variable(format!("{name}: {reason}"))
+}
+
+impl Variables<'_> {
+    /// Returns a variable of the environment. An empty value counts as unset, because scripts and containers
+    /// often pass an unset variable as an empty string.
+    fn given(&self, name: &str) -> Result<Option<String>, StartError> {
+        let text = (self.lookup)(name).map(OsString::into_string).transpose();
+        let text = text.map_err(|_| StartError::Variable(format!("{name} is not valid UTF-8")))?;
+        Ok(text.filter(|text| !text.trim().is_empty()))
+    }
+
+    fn text(&self, name: &str) -> Result<Option<String>, StartError> {
+        let default = || self.defaults.get(name).filter(|text| !text.trim().is_empty()).cloned();
+        Ok(self.given(name)?.or_else(default))
+    }
+
+    fn trimmed(&self, name: &str) -> Result<Option<String>, StartError> {
+        Ok(self.text(name)?.map(|text| text.trim().to_owned()))
+    }
+
+    fn parse<T, E: fmt::Display>(
+        &self,
+        name: &str,
+        parse: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Result<Option<T>, StartError> {
+        self.trimmed(name)?.map(|text| parse(&text).map_err(|reason| invalid(name, reason))).transpose()
+    }
+
+    fn switch(&self, name: &str) -> Result<bool, StartError> {
+        Ok(self.parse(name, options::switch)?.unwrap_or(false))
+    }
+
+    fn check_spelling(&self, name: &str, spelling: &mut Spelling) -> Result<(), StartError> {
+        let value = match name {
+            FILE_VARIABLE => self.key_variables()[0].take(),
+            _ => self.text(name)?.map(OsString::from),
+        };
+        value.map_or(Ok(()), |value| spelling.check(name, name, value).map_err(StartError::Variable))
+    }
+
+    fn reject_unsupported(&self) -> Result<(), StartError> {
+        if let Some(name) = self.defaults.keys().find(|name| !MEMBER_VARIABLES.contains(&name.as_str())) {
+            return Err(invalid(
+                name,
+                format!("unknown variable; choose from {}", MEMBER_VARIABLES.join(", ")),
+            ));
+        }
+        for name in AGENT_VARIABLES {
+            if self.given(name)?.is_some() {
+                return Err(invalid(name, "only the agent supports this option; unset it for this program"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the defaults that describe the production cluster with those of a temporary one.
+    fn use_dev_defaults(&mut self) {
+        for option in Choices::DEV_CONFLICTS {
+            self.defaults.remove(&Naming::Variables.of(option));
+        }
+
+        self.defaults.remove("BRUIT_BIND");
+        self.defaults.insert("BRUIT_CLUSTER".to_owned(), options::dev_cluster());
+        self.defaults.entry("BRUIT_NAME".to_owned()).or_insert_with(|| DEV_NAME.to_owned());
+    }
+
+    /// Returns the options that can conflict with each other.
+    fn choices(&self, is_dev: bool) -> Result<Choices, StartError> {
+        let is_set = |name| Ok::<_, StartError>(self.text(name)?.is_some());
+        let voters = self.parse("BRUIT_VOTERS", options::voters)?;
+
+        Ok(Choices {
+            dev: is_dev,
+            cluster: self.given("BRUIT_CLUSTER")?.is_some(),
+            join: is_set("BRUIT_JOIN")?,
+            peers_file: is_set("BRUIT_PEERS_FILE")?,
+            multicast: is_set("BRUIT_MULTICAST")?,
+            interface: is_set("BRUIT_INTERFACE")?,
+            advertise: is_set("BRUIT_ADVERTISE")?,
+            state: is_set("BRUIT_STATE")?,
+            voters: voters.is_some_and(|names| !names.is_empty()),
+            elect: self.parse("BRUIT_ELECT", election_mode)?,
+            priority: is_set("BRUIT_PRIORITY")?,
+            ..Choices::default()
+        })
+    }
+
+    /// Returns the key file and the text of the keys. Either variable overrides both defaults.
+    fn key_variables(&self) -> [Option<OsString>; 2] {
+        let names = [FILE_VARIABLE, TEXT_VARIABLE];
+        match names.map(self.lookup) {
+            [None, None] => names.map(|name| self.defaults.get(name).map(OsString::from)),
+            given => given,
+        }
+    }
+
+    /// Returns the keys. Here an empty variable is an error, so that a missing secret disables no encryption.
+    fn keys(&self) -> Result<Option<Keys>, StartError> {
+        let [file, text] = self.key_variables();
+        let selected = options::select_keys(None, file, text).map_err(StartError::Variable)?;
+        let Some((keys, _)) = selected else { return Ok(None) };
+        keys.read().map_err(|error| invalid(FILE_VARIABLE, with_sources(&error)))?;
+        Ok(Some(keys))
+    }
+}
+
+fn config(variables: &Variables<'_>) -> Result<Config, StartError> {
+    let Some(cluster) = variables.trimmed("BRUIT_CLUSTER")? else {
+        let text = "no cluster name: set BRUIT_CLUSTER, or BRUIT_DEV=1 for a temporary cluster of one member";
+        return Err(StartError::Variable(text.to_owned()));
+    };
+
+    let preset = variables.parse("BRUIT_PRESET", |name| options::preset(name, &cluster))?;
+    let config = preset.unwrap_or_else(|| Config::lan(&cluster));
+    config.validate().map_err(|error| invalid("BRUIT_CLUSTER", error))?;
+    Ok(config)
+}
+
+/// Reads what identifies and describes the member.
+fn identity(
+    layers: Layers,
+    variables: &Variables<'_>,
+    config: Config,
+    is_dev: bool,
+) -> Result<NodeSetup, StartError> {
+    let mut bind = variables.trimmed("BRUIT_BIND")?.unwrap_or_default();
+    if is_dev {
+        let reason = "BRUIT_DEV needs a loopback address with a port, such as 127.0.0.1:7946";
+        bind = options::dev_bind_address(&bind).ok_or_else(|| invalid("BRUIT_BIND", reason))?;
+    }
+
+    let id = variables.parse("BRUIT_ID", options::id)?;
+    let name = variables.trimmed("BRUIT_NAME")?;
+    let env = EnvChoices {
+        derives_name: name.is_none(),
+        dev_cluster: is_dev.then(|| config.cluster.clone()),
+        ..EnvChoices::default()
+    };
+
+    let mut setup = NodeSetup { bind, env, ..NodeSetup::new(layers, name.unwrap_or_default(), config) };
+    let settings = &mut setup.settings;
+    settings.id = id.map_or(settings.id, NodeId);
+    settings.state_dir = variables.text("BRUIT_STATE")?.map(PathBuf::from);
+    settings.zone = shortened(&variables.trimmed("BRUIT_ZONE")?.unwrap_or_default(), ZONE_BYTES_MAX);
+    settings.meta = variables.text("BRUIT_META")?.unwrap_or_default().into_bytes();
+
+    let tags = |text: &str| options::split_pairs(text).iter().map(|pair| options::tag(pair)).collect();
+    settings.tags = variables.parse::<_, String>("BRUIT_TAG", tags)?.unwrap_or_default();
+    Ok(setup)
+}
+
+fn read_network(variables: &Variables<'_>, setup: &mut NodeSetup) -> Result<(), StartError> {
+    let seeds = variables.parse("BRUIT_JOIN", |text| split_list(text).map(options::seed).collect())?;
+    setup.seeds = seeds.unwrap_or_default();
+    setup.peers_file = variables.text("BRUIT_PEERS_FILE")?.map(PathBuf::from);
+    setup.advertise = variables.parse("BRUIT_ADVERTISE", options::unicast_addr)?;
+
+    let protocols = (
+        variables.parse("BRUIT_TRANSPORT", str::parse)?.unwrap_or_default(),
+        variables.parse("BRUIT_ALSO_ACCEPT", str::parse)?,
+    );
+    let path = |name| variables.text(name).map(|text| text.map(PathBuf::from));
+    let files = [path("BRUIT_TLS_CA_FILE")?, path("BRUIT_TLS_CERT_FILE")?, path("BRUIT_TLS_KEY_FILE")?];
+    let transport =
+        options::transport(protocols, files, variables.trimmed("BRUIT_TLS_SERVER_NAME")?, Naming::Variables);
+    setup.transport = transport.map_err(StartError::Variable)?;
+
+    let interface = variables.parse("BRUIT_INTERFACE", |text| {
+        let reason = "only the agent finds an interface by its name; set the interface's IPv4 address";
+        text.parse().map(Interface::Addr).map_err(|_| reason)
+    })?;
+    let group = variables.parse("BRUIT_MULTICAST", options::addr)?;
+    setup.multicast = group.map(|group| Multicast { group, interface });
+    Ok(())
+}
+
+fn election_mode(text: &str) -> Result<ElectionMode, &'static str> {
+    match text.to_ascii_lowercase().as_str() {
+        "bully" => Ok(ElectionMode::Bully),
+        "lease" => Ok(ElectionMode::Lease),
+        _ => Err("must be one of bully, lease"),
+    }
+}
+
+fn read_election(variables: &Variables<'_>, has_voters: bool, config: &mut Config) -> Result<(), StartError> {
+    let mode = variables.parse("BRUIT_ELECT", election_mode)?;
+    config.election.mode = if has_voters { ElectionMode::Lease } else { mode.unwrap_or(ElectionMode::Off) };
+
+    let priority = variables.parse("BRUIT_PRIORITY", options::priority)?;
+    config.election.priority = priority.unwrap_or(config.election.priority);
+    Ok(())
+}
+
+/// Defines the methods of a driver's builder that read the environment, and that override what they read.
+/// `$runtime` is the custom runtime of the current thread, and `$finish` adds the driver's own defaults.
+macro_rules! env_methods {
+    ($runtime:expr, $finish:path) => {
+        /// Creates a builder from the agent's environment variables, with the agent's defaults. Finish with
+        /// [`connect`](Self::connect).
+        ///
+        /// | Variable | Meaning | Default |
+        /// |---|---|---|
+        /// | `BRUIT_CLUSTER` | The name of the cluster | required |
+        /// | `BRUIT_JOIN` | The seeds, as `host:port`, separated by commas | none: a new cluster |
+        /// | `BRUIT_VOTERS` | The names of the voters, for locks, shards and registers | none |
+        /// | `BRUIT_NAME` | The unique name of this member | the host name and the port |
+        /// | `BRUIT_BIND` | The address to bind | port 7946 on all interfaces |
+        /// | `BRUIT_STATE` | The [state directory](Self::state_dir), which voters need | none |
+        /// | `BRUIT_PERSISTENT_VOTERS=1` | [The voters keep their state directories](Self::persistent_voters) | off |
+        /// | `BRUIT_KEYRING` | The [key file](Self::keyring) | no encryption |
+        /// | `BRUIT_DEV=1` | Runs a temporary cluster of one member, on loopback | off |
+        ///
+        /// The other options of a member work too, such as `BRUIT_PRESET`, `BRUIT_TRANSPORT`, `BRUIT_TAG` and
+        /// `BRUIT_KEYRING_TEXT`. The builder's setters override the variables. In a test with
+        /// `bruit_test::tokio::check`, the simulated host supplies them.
+        ///
+        /// # Errors
+        ///
+        /// Fails if a variable is invalid, if the key file is unusable, or if only the agent supports a
+        /// variable that is set, such as `BRUIT_CONFIG` or `BRUIT_HTTP`. A path with quotes, a comment or a
+        /// control character is invalid unless it exists. Such a voter list never creates the first roster.
+        #[doc(alias = "environment")]
+        pub fn from_env() -> Result<Self, crate::error::StartError> {
+            Self::from_env_or([("", ""); 0])
+        }
+
+        /// Creates a builder like [`from_env`](Self::from_env), with default values for variables that are
+        /// unset or empty, such as `[("BRUIT_CLUSTER", "shop")]`. An empty variable for keys remains an error.
+        ///
+        /// # Errors
+        ///
+        /// Fails like `from_env`, or if a default names no variable.
+        pub fn from_env_or(
+            defaults: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+        ) -> Result<Self, crate::error::StartError> {
+            Self::from_env_with_layers(bruit_core::Layers::ALL, defaults)
+        }
+
+        /// Creates a builder like [`from_env_or`](Self::from_env_or), for a node that runs only these
+        /// [layers](Self::with_layers). Without coordination, it ignores `BRUIT_VOTERS` unless that names it.
+        ///
+        /// # Errors
+        ///
+        /// Fails like `from_env_or`.
+        pub fn from_env_with_layers(
+            layers: bruit_core::Layers,
+            defaults: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+        ) -> Result<Self, crate::error::StartError> {
+            let defaults = defaults.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+            let runtime: Option<std::sync::Arc<dyn crate::platform::runtime::Runtime>> = $runtime;
+            let crate::setup::env::EnvSetup { setup, keys, voters, new_cluster, gso, .. } =
+                crate::setup::env::EnvSetup::read_for(layers, defaults, runtime.as_deref())?;
+
+            let unset = Self::with_layers(layers, "", setup.settings.config.clone());
+            Ok($finish(Self { setup, keys, voters, new_cluster, gso, ..unset }))
+        }
+
+        /// Passes the flaws that the agent has found in its options.
+        #[doc(hidden)]
+        pub fn spelling(mut self, spelling: crate::options::Spelling) -> Self {
+            self.setup.set_spelling(spelling);
+            self
+        }
+
+        /// Changes the settings, for example those of the preset that [`from_env`](Self::from_env) has chosen.
+        pub fn configure(mut self, change: impl FnOnce(&mut bruit_core::Config)) -> Self {
+            change(&mut self.setup.settings.config);
+            self
+        }
+
+        /// Sets the address that [`connect`](Self::connect) binds, as `host:port`.
+        pub fn bind(mut self, addr: impl ToString) -> Self {
+            self.setup.bind = addr.to_string();
+            self
+        }
+
+        /// Sets the seeds through which [`connect`](Self::connect) joins. See [`Bruit::join`](super::Bruit::join).
+        pub fn seeds(mut self, seeds: impl IntoIterator<Item = impl ToString>) -> Self {
+            self.setup.seeds = seeds.into_iter().map(|seed| seed.to_string()).collect();
+            self
+        }
+    };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    type Pairs<'a> = &'a [(&'a str, &'a str)];
+
+    fn read(given: Pairs<'_>, defaults: Pairs<'_>) -> Result<EnvSetup, String> {
+        let lookup = |name: &str| given.iter().find(|(set, _)| *set == name).map(|(_, value)| value.into());
+        let defaults = defaults.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
+        EnvSetup::of(Layers::ALL, defaults, &lookup).map_err(|error| error.to_string())
+    }
+
+    const CLUSTER: Pairs<'_> = &[("BRUIT_CLUSTER", "shop")];
+
+    #[test]
+    fn a_variable_overrides_its_default_unless_it_is_empty() {
+        let given = [("BRUIT_NAME", " web "), ("BRUIT_CLUSTER", ""), ("BRUIT_VOTERS", "a, b;c")];
+        let env = read(&given, &[("BRUIT_CLUSTER", "shop"), ("BRUIT_NAME", "other")]).expect("valid");
+
+        let settings = &env.setup.settings;
+        assert_eq!((settings.name.as_str(), settings.config.cluster.as_str()), ("web", "shop"));
+        assert_eq!(env.voters.expect("named"), ["a", "b", "c"]);
+        assert_eq!(settings.config.election.mode, ElectionMode::Lease);
+        assert_eq!((env.setup.bind_address(), env.new_cluster), (None, Some(false)));
+    }
+
+    #[test]
+    fn a_variable_that_cannot_be_honoured_is_an_error_that_names_it() {
+        let cases = [
+            ("BRUIT_KEYRING", ""),
+            ("BRUIT_KEYRING", "/no/such/file"),
+            ("BRUIT_KEYRING_TEXT", "short"),
+            ("BRUIT_CONFIG", "/etc/bruit.toml"),
+            ("BRUIT_HTTP", "0.0.0.0:7947"),
+            ("BRUIT_JOIN", "no-port"),
+            ("BRUIT_VOTERS", "a:7946"),
+            ("BRUIT_PRESET", "quick"),
+            ("BRUIT_INTERFACE", "eth0"),
+            ("BRUIT_PRIORITY", "3"),
+            ("BRUIT_NO_GSO", "maybe"),
+            ("BRUIT_TAG", "role"),
+            ("BRUIT_STATE", "\"/var/lib/bruit\""),
+            ("BRUIT_JOURNAL", "/no/such/journal\r"),
+            ("BRUIT_PEERS_FILE", "~/peers"),
+        ];
+        for (name, value) in cases {
+            let error = read(&[(name, value)], CLUSTER).expect_err(name);
+            assert!(error.starts_with(name), "{error}");
+        }
+        assert!(read(&[], &[]).expect_err("no cluster").contains("BRUIT_CLUSTER"));
+        assert!(read(CLUSTER, &[("BRUIT_VOTER", "a")]).expect_err("mistyped").starts_with("BRUIT_VOTER:"));
+    }
+
+    #[test]
+    fn a_flawed_voter_list_is_refused_only_if_the_member_starts_a_new_cluster() {
+        let connect = |seeds| {
+            let env = read(&[("BRUIT_VOTERS", "\"a,b,c\""), ("BRUIT_JOIN", seeds)], CLUSTER).expect("valid");
+            assert!(env.setup.env.spelling.warnings[0].starts_with("BRUIT_VOTERS: "));
+            env.setup.check_voters(env.voters.as_deref()).map_err(|error| error.to_string())
+        };
+
+        assert!(connect("").expect_err("a new cluster").starts_with("BRUIT_VOTERS: "));
+        assert_eq!(connect("127.0.0.1:7946"), Ok(()));
+    }
+
+    #[test]
+    fn the_default_name_follows_the_final_address_and_setters_keep_the_safety_options() {
+        let mut setup = read(&[("BRUIT_CONFIRM_ROSTER", "yes")], CLUSTER).expect("valid").setup;
+        setup.bind = ":7001".to_owned();
+        setup.settings.config.election.confirm_roster = false;
+        setup.apply_env_choices().expect("no conflict");
+
+        let settings = &setup.settings;
+        assert!(settings.name.ends_with("-7001") && settings.id == NodeId::from_name(&settings.name));
+        assert!(setup.settings.config.election.confirm_roster);
+
+        let mut dev = read(&[("BRUIT_DEV", "1")], &[]).expect("valid").setup;
+        dev.settings.config.cluster = "shop".to_owned();
+        assert!(dev.apply_env_choices().is_err());
+    }
+
+    #[test]
+    fn preset_fast_shortens_the_lease_but_not_the_register_timeout() {
+        let mut setup = read(&[("BRUIT_PRESET", "fast")], CLUSTER).expect("valid").setup;
+        setup.apply_env_choices().expect("no conflict");
+
+        assert_eq!(setup.settings.config.election.lease, Duration::from_millis(1_250));
+        assert_eq!(setup.settings.config.registers.timeout, Some(Duration::from_secs(10)));
+    }
+
+    #[test]
+    fn explicit_values_win_over_the_switch_for_persistent_voters() {
+        let settings = |variables: &[(&str, &str)], change: fn(&mut Config)| {
+            let defaults = [CLUSTER, &[("BRUIT_PERSISTENT_VOTERS", "1")]].concat();
+            let mut setup = read(variables, &defaults).expect("valid").setup;
+            change(&mut setup.settings.config);
+            setup.apply_env_choices().expect("no conflict");
+
+            let election = setup.settings.config.election;
+            (election.confirm_roster, election.trust_disk, election.lease_term.map(|term| term.as_millis()))
+        };
+
+        assert_eq!(settings(&[], |_| {}), (true, true, Some(1_000)));
+        assert_eq!(settings(&[("BRUIT_PRESET", "wan")], |_| {}), (true, true, Some(3_000)));
+        assert_eq!(
+            settings(&[("BRUIT_CONFIRM_ROSTER", "0"), ("BRUIT_LEASE_TERM", "off")], |_| {}),
+            (false, true, None)
+        );
+        assert_eq!(settings(&[("BRUIT_LEASE_TERM", "2s")], |_| {}), (true, true, Some(2_000)));
+        assert_eq!(settings(&[], |config| config.registers.trust_disk = false), (true, false, Some(1_000)));
+        assert_eq!(settings(&[("BRUIT_DEV", "1")], |_| {}), (false, false, None));
+    }
+
+    #[test]
+    fn a_member_for_development_never_reaches_the_production_cluster() {
+        let production =
+            [("BRUIT_CLUSTER", "shop"), ("BRUIT_JOIN", "db:7946"), ("BRUIT_STATE", "/var/lib/shop")];
+        let env = read(&[("BRUIT_DEV", "1")], &production).expect("the defaults are replaced");
+
+        assert!(env.setup.settings.config.cluster.starts_with("dev-") && env.setup.contacts().is_empty());
+        assert_eq!((env.setup.bind.as_str(), env.setup.settings.state_dir), ("127.0.0.1:0", None));
+        for conflict in production.into_iter().chain([("BRUIT_BIND", "0.0.0.0:7946")]) {
+            assert!(read(&[("BRUIT_DEV", "1"), conflict], &[]).is_err(), "{conflict:?}");
+        }
+    }
+}

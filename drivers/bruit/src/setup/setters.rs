@@ -1,0 +1,234 @@
+//! The macros that define the setters of both drivers' builders.
+
+/// Defines the methods `voters` and `new_cluster` of a driver's builder, which must have fields of these
+/// names.
+macro_rules! voters_method {
+    () => {
+        /// Sets the initial voters, and enables leader election with [leases](crate::settings::ElectionMode::Lease) and
+        /// locks.
+        ///
+        /// Pass the same names in the same order on all members, and do not create the first roster manually.
+        /// The [roster](crate::coordination::Roster) is the cluster's replicated list of voters. If no roster exists and a
+        /// majority of the voters is running, the first running voter in `names` creates the roster. If it
+        /// has not done so after `quorum.timeout`, another voter does.
+        ///
+        /// An existing roster takes precedence over `names`. To change the roster, use
+        /// [`change_roster`](super::Bruit::change_roster).
+        pub fn voters(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+            if self.setup.layers.has_coordination() {
+                self.setup.settings.config.election.mode = bruit_core::ElectionMode::Lease;
+            }
+            self.voters = Some(names.into_iter().map(Into::into).collect());
+            self
+        }
+
+        /// Declares that the voters keep their [state directories](Self::state_dir), as those of etcd do. The cluster
+        /// then grants locks and shards within seconds of its first start, of a graceful stop of all voters, and of
+        /// a leader's crash. Set it on all members.
+        ///
+        /// It applies [`Config::with_persistent_voters`](crate::Config::with_persistent_voters). To
+        /// turn one of those settings off, pass `false` here, and the others to
+        /// [`configure`](Self::configure).
+        ///
+        /// **A lock can have two holders if a majority of the voters loses its directories while other members run, or
+        /// if a voter is restored from a backup with its `locks.slot`.** A member that is among its own
+        /// [`voters`](Self::voters) fails to start without a state directory.
+        ///
+        /// The first start takes about five more seconds if a named voter is missing, or with a sole voter.
+        /// Locks that are still held when all voters stop stay reserved for about four leases after the next
+        /// start, unless the stop has lasted more than five leases and no host has rebooted. A member that
+        /// gets its vote later and has no state directory raises a warning, and waits as without this option.
+        ///
+        /// An explicit value takes precedence, such as `BRUIT_CONFIRM_ROSTER=0` or `BRUIT_LEASE_TERM=off`.
+        #[doc(alias = "trust_disk", alias = "failover")]
+        pub const fn persistent_voters(mut self, enabled: bool) -> Self {
+            self.setup.has_persistent_voters = enabled;
+            self
+        }
+
+        /// Declares that no process of this cluster has run before, which skips the start-up waits. **Use it
+        /// only in tests.**
+        ///
+        /// Call it on every member at its first start. The first lock is then granted as soon as all
+        /// [`voters`](Self::voters) run, instead of after five lease durations. A member without seeds
+        /// accepts conditional KV writes immediately.
+        ///
+        /// **Using it at a restart can give a lock two holders.** The start fails with
+        /// [`StartError::NotNew`](crate::errors::StartError::NotNew) if the state directory contains a roster or a
+        /// ballot. Without a state directory, a restart cannot be detected.
+        pub const fn new_cluster(mut self) -> Self {
+            self.new_cluster = Some(true);
+            self
+        }
+    };
+}
+
+/// Defines the method of a driver's builder that disables GSO. The builder has a field `gso`.
+macro_rules! gso_method {
+    () => {
+        /// Sets whether the node may send datagrams in batches, with UDP generic segmentation offload (GSO).
+        ///
+        /// GSO is enabled by default on Linux 4.18 and later. When a member misses a retransmission, the node
+        /// sends single datagrams to that member for ten seconds. If you know that a network device or a
+        /// tunnel drops batches, disable GSO to avoid the retransmissions.
+        pub const fn gso(mut self, enabled: bool) -> Self {
+            self.gso = Some(enabled);
+            self
+        }
+    };
+}
+
+/// Defines the method `durable_tokens` of a driver's builder, whose field `setup`
+/// must be a `NodeSetup`.
+macro_rules! durable_tokens_method {
+    () => {
+        /// Sets whether a voter persists its votes. This overrides `election.durable`, which a
+        /// [`state_dir`](Self::state_dir) enables by default.
+        ///
+        /// With `false`, elections never wait for the disk, but **fencing tokens can decrease** if a majority
+        /// of the voters restart and a wall clock is behind. With `true`, the node needs a state directory.
+        pub const fn durable_tokens(mut self, enabled: bool) -> Self {
+            self.setup.durable_tokens = Some(enabled);
+            self
+        }
+    };
+}
+
+/// Defines the constructor and the setters of a driver's builder. The builder must have a field `setup`.
+macro_rules! builder_methods {
+    // This form is for a builder with a `keys` field (see `Opened::with_keys`). Each `$other` names a further
+    // field that starts as `None`.
+    (keys $(, $other:ident)*) => {
+        /// Creates a builder for a node with this name and configuration.
+        pub fn new(name: impl Into<String>, config: bruit_core::Config) -> Self {
+            Self::with_layers(bruit_core::Layers::ALL, name, config)
+        }
+
+        /// Creates a builder for a node that runs only these [layers](crate::Layers).
+        ///
+        /// The choice is part of the constructor, because the linker drops a layer only if no part of the program
+        /// names it. The methods of an omitted layer fail with
+        /// [`MissingLayer`](crate::errors::Rejected::MissingLayer), and readiness does not wait for that layer.
+        ///
+        /// The node refuses a state directory that contains data of an omitted layer.
+        pub fn with_layers(layers: bruit_core::Layers, name: impl Into<String>, config: bruit_core::Config) -> Self {
+            let setup = crate::setup::NodeSetup::new(layers, name, config);
+            Self { setup, keys: None $(, $other: None)* }
+        }
+
+        /// Encrypts all traffic with the keys in this file. Create the file with `bruit keygen --add FILE`.
+        ///
+        /// An attacker without a key can neither read nor forge datagrams. The file is reloaded when it
+        /// changes. If it is missing or invalid, the node fails to start; it never falls back to unencrypted
+        /// traffic.
+        #[doc(alias = "encryption")]
+        pub fn keyring(mut self, path: impl Into<std::path::PathBuf>) -> Self {
+            self.keys = Some(crate::disk::keyring::Keys::File(path.into()));
+            self
+        }
+
+        /// Encrypts all traffic with these keys. To replace them later, use
+        /// [`Command::SetKeyring`](crate::diagnostics::Command::SetKeyring).
+        pub fn keys(mut self, keyring: bruit_core::Keyring) -> Self {
+            self.keys = Some(crate::disk::keyring::Keys::Given(keyring));
+            self
+        }
+
+        builder_methods!(@settings);
+    };
+    (@settings) => {
+        /// Sets the member id. By default, the id is derived from the name.
+        pub const fn id(mut self, id: bruit_core::NodeId) -> Self {
+            self.setup.settings.id = id;
+            self
+        }
+
+        /// Sets the failure zone: a label of at most 32 bytes for members that can fail together, such as a
+        /// rack.
+        pub fn zone(mut self, zone: impl Into<String>) -> Self {
+            self.setup.settings.zone = zone.into();
+            self
+        }
+
+        /// Sets application metadata: at most 512 bytes, visible to all members.
+        pub fn meta(mut self, meta: impl Into<Vec<u8>>) -> Self {
+            self.setup.settings.meta = meta.into();
+            self
+        }
+
+        /// Adds a tag, such as `role` with the value `db`, that is visible to all members. See
+        /// [`Tags`](crate::membership::Tags) for the limits.
+        pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+            self.setup.settings.tags.insert(key.into(), value.into());
+            self
+        }
+
+        /// Sets the address to advertise, if it differs from the bound address. Port 0 means the bound port.
+        #[doc(alias = "NAT")]
+        pub const fn advertise(mut self, addr: std::net::SocketAddr) -> Self {
+            self.setup.advertise = Some(addr);
+            self
+        }
+
+        /// Listens on this multicast group. Datagrams to the group are sent on `interface`, with a hop limit
+        /// of 1.
+        ///
+        /// By default, the node listens on the group in `broadcast.first`, if any. To discover members
+        /// without knowing their addresses, pass the group to `join` as a seed.
+        ///
+        /// If `interface` is `None`, an IPv4 group uses the interface of the bound address, and an IPv6 group
+        /// uses its scope. If neither identifies an interface, the operating system chooses one.
+        ///
+        /// The group can use a separate port that all members share. If the node is bound to a wildcard
+        /// address, the group can also use the node's own port. The node fails to start if the group or the
+        /// interface is unusable.
+        pub const fn multicast(
+            mut self,
+            group: std::net::SocketAddr,
+            interface: Option<crate::socket::membership::Interface>,
+        ) -> Self {
+            self.setup.multicast = Some(crate::socket::multicast::Multicast { group, interface });
+            self
+        }
+
+        /// Lets the group follow an interface whose address or index can change. For the agent.
+        #[doc(hidden)]
+        pub fn interface_lookup(mut self, lookup: crate::socket::membership::InterfaceLookup) -> Self {
+            self.setup.interface_lookup = Some(lookup);
+            self
+        }
+
+        /// Persists state across restarts in this directory, which is created if it is missing. A relative
+        /// path is resolved at the start, like those of the journal, the key file and the peers file.
+        ///
+        /// This also enables `election.durable`, so that fencing tokens keep increasing when voters restart.
+        /// To opt out, call `durable_tokens(false)`.
+        pub fn state_dir(mut self, path: impl Into<std::path::PathBuf>) -> Self {
+            self.setup.settings.state_dir = Some(path.into());
+            self
+        }
+
+        /// Records every event in a journal, for deterministic replay.
+        pub fn journal(mut self, settings: crate::disk::journal::JournalSettings) -> Self {
+            self.setup.settings.journal = Some(settings);
+            self
+        }
+
+        /// Reads seed addresses from this file, one `host:port` per line. The file is reloaded when it
+        /// changes.
+        pub fn peers_file(mut self, path: impl Into<std::path::PathBuf>) -> Self {
+            self.setup.peers_file = Some(path.into());
+            self
+        }
+
+        /// Limits each notice queue to this many notices of any kind, and to 16 MiB of broadcasts. When the
+        /// queue is full, the oldest notices are dropped.
+        ///
+        /// By default, a queue holds 4,096 other notices, and as many broadcasts as fit into 16 MiB or into
+        /// `broadcast.cache_bytes_max`.
+        pub const fn notices_max(mut self, max: usize) -> Self {
+            self.setup.settings.notices_max = Some(max);
+            self
+        }
+    };
+}

@@ -1,0 +1,501 @@
+//! The handle of a running node.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bruit_core::{Command, NodeId, PingId, Rejected};
+use tokio::task::coop::consume_budget;
+
+use crate::base::waiters::Topic;
+use crate::driver::Driver;
+use crate::error::AcquireError;
+use crate::handle::methods::{GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, has_given_up_vote};
+use crate::handle::registers::RegisterClient;
+use crate::handle::shared::Shared;
+use crate::handle::voters::VoteRemoval;
+use crate::monitoring::stop::StopReason;
+use crate::tokio::follow::Follow;
+use crate::tokio::kv::Kv;
+use crate::tokio::lock::Lock;
+use crate::tokio::messages::Messages;
+use crate::tokio::notices::Notices;
+use crate::tokio::registers::Registers;
+use crate::tokio::responses::Responses;
+use crate::tokio::shards::Shards;
+use crate::tokio::views::{LiveViews, Views};
+use crate::tokio::wake::{TaskWakeUp, until, wait};
+use crate::tokio::watch::Watch;
+
+/// A handle to a running node.
+///
+/// Clones refer to the same node. Dropping the last handle or shutting down the runtime stops the node
+/// without leaving the cluster, so the other members treat the node as crashed. The address is released once
+/// the runtime has dropped the node's task.
+///
+/// The methods that are not async can be called from any thread or task, and only lock the node briefly. The
+/// exception is [`rotate_keys`](Self::rotate_keys), which writes a file.
+///
+/// The methods are grouped by topic: [creating a node](#creating-a-node), [tasks](#tasks), [joining and
+/// leaving](#joining-and-leaving), [membership](#membership), [broadcast](#broadcast), [queries](#queries),
+/// [KV store](#kv-store), [member maps](#member-maps), [quorum and leader
+/// election](#quorum-and-leader-election), [locks](#locks), [shards](#shards), [registers](#registers),
+/// [encryption](#encryption), [monitoring](#monitoring) and [administration](#administration).
+#[derive(Clone)]
+pub struct Bruit {
+    pub(crate) shared: Arc<Shared<TaskWakeUp>>,
+    _task: Arc<LoopTask>,
+}
+
+/// Stops the event loop's task when the last handle is dropped.
+#[derive(Debug)]
+struct LoopTask {
+    shared: Arc<Shared<TaskWakeUp>>,
+}
+
+impl fmt::Debug for Bruit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Bruit({})", self.local_addr())
+    }
+}
+
+impl Bruit {
+    pub(crate) fn new(shared: Arc<Shared<TaskWakeUp>>) -> Self {
+        let task = LoopTask { shared: Arc::clone(&shared) };
+        Self { shared, _task: Arc::new(task) }
+    }
+}
+
+/// # Joining and leaving
+///
+/// ```no_run
+/// # use std::time::Duration;
+/// # use bruit::tokio::Bruit;
+/// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// bruit.join(["web-2.internal:7000", "web-3.internal:7000"])?;
+/// if !bruit.joined(Duration::from_secs(10)).await {
+///     println!("no seed has responded yet; the node keeps trying");
+/// }
+/// bruit.leave(Duration::from_secs(5)).await?;
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    handle_methods!(@lifecycle);
+
+    /// Waits up to `within` for the first contact with another member. Returns `false` on timeout.
+    pub async fn joined(&self, within: Duration) -> bool {
+        wait(&self.shared, Topic::Status, within, |driver| driver.node().is_joined()).await
+    }
+
+    /// Leaves the cluster gracefully and stops the node.
+    ///
+    /// Notifies the other members and waits up to `within` for acknowledgements. Returns whether enough
+    /// members (`membership.leave_acks`) acknowledged the leave.
+    ///
+    /// Open [shard sets](Self::shards) are drained first, for at most three quarters of `within`. The limits
+    /// below apply to the remaining time, and a shard that has not moved by then is lost like a lock.
+    ///
+    /// Drop all locks before you leave. If a [`Lock`](super::Lock) is still held, this method marks it as
+    /// lost and waits for its release. The lock is released when you drop it, or after one lease duration
+    /// (`election.lease`). If the lock is still not released after three quarters of `within`, the member
+    /// leaves anyway. The leader then reserves the lock for one more lease duration.
+    ///
+    /// The leave starts when the future is first polled, and continues if the future is dropped. In that case
+    /// the node stops when its last handle is dropped.
+    ///
+    /// # Errors
+    ///
+    /// Fails, without any effect, if the node has not started, is already leaving, or has stopped.
+    #[doc(alias = "shutdown")]
+    pub async fn leave(&self, within: Duration) -> Result<bool, Rejected> {
+        self.shared.leave(Command::Leave { within })?;
+        Ok(self.finish_leave(within).await)
+    }
+
+    /// Waits for a leave to complete, and returns whether it was acknowledged.
+    async fn finish_leave(&self, within: Duration) -> bool {
+        let _awaited = AwaitedLeave(&self.shared);
+        let has_left = |driver: &Driver| driver.departed().is_some();
+        wait(&self.shared, Topic::Status, within.saturating_add(LEAVE_SLACK), has_left).await;
+        self.stop().await;
+        self.shared.lock().departed().unwrap_or(false)
+    }
+
+    /// Gives up this member's vote and leaves the cluster permanently.
+    ///
+    /// Waits up to `within` for this member to be removed from the voters and for its shard sets to drain,
+    /// then [leaves](Self::leave) even if it is still a voter. To stay in that case, first call
+    /// [`give_up_vote`](Self::give_up_vote).
+    ///
+    /// With lease elections, the leader performs the removal. The removal takes several
+    /// seconds, because voter changes are applied one at a time. Allow a minute for `within`.
+    ///
+    /// After a plain `leave`, a voter still counts towards the quorum size. Restarting all members therefore
+    /// does not change the [roster](crate::coordination::Roster), which lists the voters.
+    ///
+    /// The leave continues if the future is dropped. A plain `leave` then ends the wait for the vote.
+    ///
+    /// # Errors
+    ///
+    /// Fails, without any effect, if this member is the only voter, or if no majority of the other voters is
+    /// running. Also fails if this node has not joined, does not have the latest roster, is already leaving,
+    /// or has stopped. A plain `leave` may still succeed.
+    pub async fn leave_permanently(&self, within: Duration) -> Result<LeftForGood, Rejected> {
+        self.shared.leave(Command::LeavePermanently { within })?;
+        let acknowledged = self.finish_leave(within.saturating_add(GOODBYE_WITHIN)).await;
+        Ok(LeftForGood::new(acknowledged, self.read(|node| node.quorum().votes(node.id()))))
+    }
+
+    /// Waits up to `within` for this member's removal from the voters, and returns whether it is complete.
+    /// The member keeps running, with its locks and shards.
+    ///
+    /// The request is withdrawn on timeout, or if the future is dropped.
+    /// **A removal may still be in flight then**, so the member can lose its vote afterwards.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn example(bruit: &bruit::tokio::Bruit) -> Result<(), bruit::errors::Rejected> {
+    /// let within = Duration::from_secs(60);
+    /// if bruit.give_up_vote(within).await? {
+    ///     bruit.leave_permanently(within).await?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`leave_permanently`](Self::leave_permanently).
+    pub async fn give_up_vote(&self, within: Duration) -> Result<bool, Rejected> {
+        consume_budget().await;
+        let removal = VoteRemoval::request(&self.shared)?;
+        wait(&self.shared, Topic::Status, within, has_given_up_vote).await;
+        Ok(removal.finish())
+    }
+
+    /// Stops the node immediately, without notifying the other members, and releases its address. All tokens
+    /// end, and all handles reject commands.
+    ///
+    /// Every call waits until the state is persisted. If a write takes more than ten seconds, the wait ends
+    /// with [`Trouble::DiskHung`](crate::errors::Trouble::DiskHung).
+    pub async fn stop(&self) {
+        self.shared.ask_to_stop();
+        until(&self.shared, Topic::Status, Driver::has_ended).await;
+    }
+
+    /// Waits until the member has stopped, and returns why.
+    ///
+    /// A member stops by itself if an operator removes it, if another process takes its name, or if it fails. **A
+    /// service should exit then**, so that its supervisor starts it again. Otherwise it keeps running without work.
+    /// This method is cancel safe.
+    pub async fn stopped(&self) -> StopReason {
+        until(&self.shared, Topic::End, Driver::has_ended).await;
+        self.shared.lock().stop_reason().unwrap_or(StopReason::Requested)
+    }
+}
+
+/// # Membership
+///
+/// Membership is eventually consistent. These methods read this member's local view. During a partition, each
+/// side considers the members on the other side Down.
+///
+/// ```no_run
+/// # use bruit::tokio::Bruit;
+/// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// bruit.set_tags([("role", "db")])?;
+/// for member in bruit.live_members() {
+///     println!("{} at {}", member.name, member.addr);
+/// }
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    handle_methods!(@members);
+}
+
+/// # Broadcast
+///
+/// ```no_run
+/// # use bruit::tokio::Bruit;
+/// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// let mut messages = bruit.messages("chat");
+/// bruit.broadcast("chat", "hello")?;
+/// while let Some(message) = messages.next().await {
+///     println!("{}: {}", message.origin, String::from_utf8_lossy(&message.payload));
+/// }
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    broadcast_methods!();
+    reader_methods!(@messages);
+}
+
+/// # Queries
+///
+/// A query is a request to many members. Each member receives a [`Notice::Query`](crate::Notice::Query) and
+/// calls [`respond`](Self::respond).
+///
+/// ```no_run
+/// # use std::time::Duration;
+/// # use bruit::Query;
+/// # use bruit::tokio::Bruit;
+/// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// let query = Query::new("uptime", "").within(Duration::from_secs(2));
+/// let mut responses = bruit.query(query)?;
+/// while let Some(response) = responses.next().await {
+///     println!("{}: {:?}", response.from, response.payload());
+/// }
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    reader_methods!(@queries);
+}
+
+/// # KV store
+///
+/// bruit has two separate stores. Both are eventually consistent, and a key written to one is not visible in
+/// the other.
+///
+/// | | KV store | Member maps |
+/// |---|---|---|
+/// | Write with | [`bruit.kv().put(key, value)`](Kv::put) | [`bruit.put(key, value)`](Self::put) |
+/// | Read with | [`bruit.kv().get(key)`](Kv::get) | [`bruit.get(owner, key)`](Self::get) |
+/// | Values per key | one for the cluster; the last write wins | one per member |
+/// | When the writer leaves | the value stays | the value is removed with the member |
+/// | Use for | configuration, feature flags | a member's load, version or shards |
+///
+/// ```no_run
+/// # use bruit::tokio::Bruit;
+/// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// bruit.kv().put("flags/dark-mode", "on")?;
+/// let flag = bruit.kv().get("flags/dark-mode");
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    handle_methods!(@kv);
+}
+
+/// # Member maps
+///
+/// Each member has a map that only it can write and that all members can read. **These methods do not access
+/// the [KV store](Self::kv).**
+///
+/// ```no_run
+/// # use bruit::tokio::Bruit;
+/// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// bruit.put("load", "0.7")?; // describes this member only
+/// for member in bruit.live_members() {
+///     println!("{}: {:?}", member.name, bruit.get(member.id, "load"));
+/// }
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    store_methods!();
+}
+
+/// # Quorum and leader election
+///
+/// Set the voters with [`Builder::voters`](super::Builder::voters). A leader holds a lease from a majority of
+/// the voters. If the leader fails or is isolated by a partition, failover happens once its lease expires.
+///
+/// ```no_run
+/// # use bruit::tokio::Bruit;
+/// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// # fn write_report(token: u64) {}
+/// if let Some(token) = bruit.token() {
+///     write_report(token); // the storage must reject lower fencing tokens
+/// }
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    leader_methods!(@leader);
+    leader_methods!(@candidacy);
+}
+
+/// # Locks
+///
+/// [`spawn_singleton`](Self::spawn_singleton) runs a job on one member at a time. Use a lock directly to
+/// protect shorter work.
+/// Start the node on a [dedicated
+/// thread](super::Builder::dedicated_thread), so that a busy task cannot keep it from renewing its locks.
+///
+/// ```no_run
+/// # use std::time::Duration;
+/// # use bruit::tokio::Bruit;
+/// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// # async fn step(token: u64) {}
+/// let lock = bruit.acquire("report", Duration::from_secs(60)).await?;
+/// while let Some(token) = lock.token() {
+///     step(token).await; // the storage must reject lower fencing tokens
+/// }
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    /// Waits up to `within` for the distributed lock with this name, and returns it held. Dropping the
+    /// [`Lock`] releases it. A lock can be lost, so call [`Lock::token`] before each unit of work.
+    ///
+    /// # Errors
+    ///
+    /// Fails on timeout, if the node stops, and for the same reasons as [`lock`](Self::lock).
+    pub async fn acquire(&self, name: impl Into<String>, within: Duration) -> Result<Lock, AcquireError> {
+        consume_budget().await;
+        self.lock(name)?.acquired(within).await
+    }
+
+    /// Acquires a lock like [`acquire`](Self::acquire), with the shorter TTL of [`lock_for`](Self::lock_for).
+    ///
+    /// # Errors
+    ///
+    /// Fails like `acquire`, or if `ttl` is out of range.
+    pub async fn acquire_for(
+        &self,
+        name: impl Into<String>,
+        ttl: Duration,
+        within: Duration,
+    ) -> Result<Lock, AcquireError> {
+        consume_budget().await;
+        self.lock_for(name, ttl)?.acquired(within).await
+    }
+
+    leader_methods!(@locks);
+}
+
+/// # Shards
+///
+/// A shard set spreads work over the members. Each shard has at most one owner, and moves when members join,
+/// leave or fail. [`spawn_shards`](Self::spawn_shards) runs a task for each shard that this member owns.
+/// To choose members for a key without exclusion, use [`View::owners`](crate::membership::View::owners).
+///
+/// ```no_run
+/// # use bruit::ShardSet;
+/// # use bruit::tokio::Bruit;
+/// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// # async fn step(shard: u16, token: u64) {}
+/// let mut shards = bruit.shards(ShardSet::new("orders", 64))?;
+/// while let Some(shard) = shards.next().await {
+///     tokio::spawn(async move {
+///         while let Some(token) = shard.token() {
+///             step(shard.number(), token).await; // the storage must reject lower fencing tokens
+///         }
+///     }); // dropping the shard hands it over
+/// }
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    shard_methods!(@open);
+}
+
+/// # Registers
+///
+/// ```no_run
+/// # use bruit::Expect;
+/// # use bruit::tokio::Bruit;
+/// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// let registers = bruit.registers();
+/// let version = registers.put("schema", "6").await?;
+/// registers.put_if("schema", "7", Expect::Version(version)).await?; // compare-and-set
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    /// Returns a handle to the registers: linearizable, durable keys that any member can read and write.
+    #[doc(alias("cas", "linearizable", "checkpoint"))]
+    #[must_use]
+    pub fn registers(&self) -> Registers {
+        Registers::new(RegisterClient::new(&self.shared))
+    }
+}
+
+/// # Encryption
+///
+/// Enable encryption with [`Builder::keyring`](super::Builder::keyring). Keys can be rotated while the
+/// cluster runs.
+///
+/// ```no_run
+/// # use bruit::settings::Retire;
+/// # use bruit::tokio::Bruit;
+/// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// let (new_key, _replaced) = bruit.rotate_keys(Retire::Later)?;
+/// println!("distributing key {new_key}");
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    handle_methods!(@encryption);
+}
+
+/// # Monitoring
+///
+/// These methods expose notices, status and counters, and give low-level access to the node.
+///
+/// ```no_run
+/// # use bruit::tokio::Bruit;
+/// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// println!("{:?}, {} live members", bruit.readiness(), bruit.status().members);
+/// print!("{}", bruit.metrics().to_prometheus());
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    reader_methods!(@notices);
+    handle_methods!(@node);
+
+    /// Subscribes to the node's status. To watch keys, use [`Kv::watch`] or [`follow`](Self::follow).
+    #[must_use]
+    pub fn watch(&self) -> Watch {
+        Watch::new(Arc::clone(&self.shared))
+    }
+
+    /// Measures the round-trip time to a node, with up to three attempts 100 ms apart. Returns `None` if the
+    /// node does not respond.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the local node rejects the ping or has stopped.
+    pub async fn ping(&self, id: NodeId, addr: SocketAddr) -> Result<Option<Duration>, Rejected> {
+        consume_budget().await;
+        let ping = self.shared.start_ping(id, addr)?;
+        let waiting = AwaitedPing { shared: &self.shared, ping };
+        wait(&self.shared, Topic::Status, PING_TIMEOUT, |driver| driver.ping_end(ping).is_some()).await;
+        let end = self.shared.lock().ping_end(waiting.ping);
+        Ok(end.flatten())
+    }
+}
+
+impl Drop for LoopTask {
+    fn drop(&mut self) {
+        self.shared.ask_to_stop();
+        crate::tokio::stopping::register(&self.shared);
+    }
+}
+
+/// A ping that a task waits for. Its result is discarded when the wait completes or is cancelled.
+#[derive(Debug)]
+struct AwaitedPing<'a> {
+    shared: &'a Shared<TaskWakeUp>,
+    ping: PingId,
+}
+
+impl Drop for AwaitedPing<'_> {
+    fn drop(&mut self) {
+        self.shared.lock().take_ping(self.ping);
+    }
+}
+
+/// A leave that a task waits for. If the wait is cancelled, the node does not stop after the leave.
+struct AwaitedLeave<'a>(&'a Shared<TaskWakeUp>);
+
+impl Drop for AwaitedLeave<'_> {
+    fn drop(&mut self) {
+        self.0.detach_leave();
+    }
+}

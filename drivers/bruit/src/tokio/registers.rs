@@ -1,0 +1,68 @@
+//! The async handle to the registers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bruit_core::registers::{
+    Fence, Register, RegisterError as RegisterErrorKind, RegisterRequest, RegisterResponse, RegisterState,
+};
+use bruit_core::{Expect, Version};
+use tokio::task::coop::cooperative;
+use tokio::time::sleep;
+
+use crate::error::register::{RegisterCall, RegisterError};
+use crate::handle::registers::RegisterClient;
+use crate::tokio::wake::TaskWakeUp;
+
+/// A handle to the registers: linearizable, durable keys that a lock can fence. It is returned by
+/// [`Bruit::registers`](super::Bruit::registers), [`Lock::registers`](super::Lock::registers) and
+/// [`Shard::registers`](super::Shard::registers).
+///
+/// Use registers for checkpoints, counters and pointers. They hold 4 MiB in total, and 960 bytes for each key
+/// with its value. Every request needs the leader and a majority of the [voters](super::Builder::voters), and
+/// until the first write, each request needs all voters. Voters should have a
+/// [state directory](super::Builder::state_dir).
+///
+/// A request starts when its future is first polled. **Dropping the future does not cancel the request.**
+/// This handle does not keep the node running.
+///
+/// ```no_run
+/// # use std::time::Duration;
+/// # use bruit::errors::RegisterErrorKind;
+/// # use bruit::tokio::Bruit;
+/// # async fn example(bruit: &Bruit) -> Result<(), Box<dyn std::error::Error>> {
+/// let lock = bruit.acquire("report", Duration::from_secs(60)).await?;
+/// let registers = lock.registers();
+/// let checkpoint = registers.get("report/page").await?; // earlier holders can no longer write
+/// match registers.put("report/page", "8").await {
+///     Ok(version) => println!("stored as {version}"),
+///     Err(error) if matches!(error.kind(), RegisterErrorKind::Fenced { .. }) => println!("lock lost"),
+///     Err(error) => return Err(error.into()),
+/// }
+/// # Ok(())
+/// # }
+/// ```
+#[doc(alias("cas", "linearizable", "checkpoint"))]
+#[derive(Clone, Debug)]
+pub struct Registers {
+    client: Arc<RegisterClient<TaskWakeUp>>,
+}
+
+impl Registers {
+    pub(crate) fn new(client: RegisterClient<TaskWakeUp>) -> Self {
+        Self { client: Arc::new(client) }
+    }
+
+    register_methods!(async await);
+}
+
+async fn wait(call: RegisterCall) -> Result<RegisterResponse, RegisterError> {
+    cooperative(call).await
+}
+
+async fn wait_timeout(
+    call: RegisterCall,
+    timeout: Duration,
+) -> Option<Result<RegisterResponse, RegisterError>> {
+    tokio::time::timeout(timeout, cooperative(call)).await.ok()
+}

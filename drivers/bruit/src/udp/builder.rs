@@ -1,0 +1,237 @@
+//! The builder, which configures and starts a node.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, thread};
+
+use bruit_core::Config;
+use mio::net::UdpSocket;
+use mio::{Interest, Poll, Token, Waker};
+
+use crate::base::waiters::Topic;
+use crate::disk::keyring::Keys;
+use crate::error::StartError;
+use crate::handle::turn::Turn;
+use crate::host::{App, Host};
+use crate::options::DEFAULT_PORT;
+use crate::platform::runtime::Socket;
+use crate::setup::env::{JOIN_WAIT, has_started, start_result};
+use crate::setup::{NodeSetup, Opened};
+use crate::socket::gso;
+use crate::subscriptions::notices::Notices;
+use crate::udp::event_loop::{EventLoop, Receivers};
+use crate::udp::handle::Bruit;
+use crate::udp::wake::{PollWaker, ThreadWakeUp, wait};
+
+/// The poller token that identifies the waker. Each socket uses its index as its poller token.
+const WAKER: Token = Token(usize::MAX);
+
+/// Configures and starts a node.
+///
+/// A service uses [`from_env`](Self::from_env) and [`connect`](Self::connect).
+/// To set everything in code, use [`Bruit::builder`] and [`start`](Self::start).
+#[derive(Clone, Debug)]
+#[must_use = "it does nothing until it is started"]
+pub struct Builder {
+    setup: NodeSetup,
+    keys: Option<Keys>,
+    voters: Option<Vec<String>>,
+    new_cluster: Option<bool>,
+    gso: Option<bool>,
+    socket: Option<Arc<dyn Socket>>,
+}
+
+/// # Creating a node
+///
+/// Start a member with [`Builder::from_env`] and [`Builder::connect`]. Use the methods below only if the program
+/// chooses all settings itself, or needs the notices from before the join.
+///
+/// ```no_run
+/// # fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let bruit = bruit::Builder::from_env()?.tag("role", "web").connect()?;
+/// # Ok(())
+/// # }
+/// ```
+impl Bruit {
+    /// Creates a node bound to `addr` (`host:port`; port 0 picks a free port). The node sends nothing until
+    /// you call [`join`](Self::join) or [`start`](Self::start).
+    ///
+    /// # Errors
+    ///
+    /// Fails if the address cannot be bound or a setting is out of range.
+    pub fn bind(
+        addr: impl ToString,
+        name: impl Into<String>,
+        config: Config,
+    ) -> Result<(Self, Notices), StartError> {
+        Builder::new(name, config).start(addr)
+    }
+
+    /// Returns a builder for further options, such as a state directory, encryption or voters.
+    pub fn builder(name: impl Into<String>, config: Config) -> Builder {
+        Builder::new(name, config)
+    }
+}
+
+impl Builder {
+    env_methods!(None, std::convert::identity);
+
+    /// Starts the node, joins the cluster, and waits until the node has checked that its name is free.
+    ///
+    /// The node keeps trying its seeds in the background, so this also succeeds if none responds. Use
+    /// [`Bruit::readiness`] to learn when the member has joined and is in sync.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`start`](Self::start) and [`Bruit::join`], or if another process uses this member's name
+    /// for longer than `membership.name_wait`.
+    pub fn connect(self) -> Result<Bruit, StartError> {
+        self.setup.check_voters(self.voters.as_deref())?;
+
+        let seeds = self.setup.contacts();
+        let (bruit, _) = match self.setup.bind_address() {
+            Some(addr) => self.start(addr)?,
+            None if self.socket.is_some() => self.start_anywhere()?,
+            None => self.start_on_port(DEFAULT_PORT)?,
+        };
+
+        let has_seeds = !seeds.is_empty();
+        bruit.join(seeds).map_err(StartError::Join)?;
+        start_result(&wait(&bruit.shared, Topic::Status, Duration::MAX, has_started))?;
+
+        if has_seeds {
+            _ = bruit.joined(JOIN_WAIT);
+        }
+        Ok(bruit)
+    }
+
+    builder_methods!(keys, voters, new_cluster, gso, socket);
+    voters_method!();
+    durable_tokens_method!();
+    gso_method!();
+    socket_method!();
+
+    /// Binds `addr` (`host:port`; port 0 picks a free port) and spawns the node's thread. The node sends
+    /// nothing until you call [`Bruit::join`] or [`Bruit::start`].
+    ///
+    /// # Errors
+    ///
+    /// Fails if the address cannot be bound, a setting is out of range, or a directory is unusable. No thread
+    /// is left running.
+    #[expect(
+        clippy::needless_pass_by_value,
+        reason = "callers pass an address or a string, without a reference"
+    )]
+    pub fn start(self, addr: impl ToString) -> Result<(Bruit, Notices), StartError> {
+        let opened = match self.socket.clone() {
+            Some(socket) => self.setup.open_custom(socket, &addr.to_string(), None)?,
+            None => self.setup.open(&addr.to_string())?,
+        };
+        let opened = opened.with_keys(self.keys)?.with_new_cluster(self.new_cluster)?;
+        run(opened.try_with_voters(self.voters)?.with_gso(self.gso), self.socket)
+    }
+
+    /// Binds a free port on all interfaces, unless there is a [custom socket](Self::socket), and spawns the
+    /// node's thread.
+    ///
+    /// # Errors
+    ///
+    /// See [`start`](Self::start).
+    pub fn start_anywhere(self) -> Result<(Bruit, Notices), StartError> {
+        self.start_on_port(0)
+    }
+}
+
+/// # Your own event loop
+impl Builder {
+    /// Returns the address that the loop of a [`host`](Self::host) should bind: that of [`bind`](Self::bind) or
+    /// `BRUIT_BIND`, or else `0.0.0.0:7946`.
+    ///
+    /// Unlike [`connect`](Self::connect), the default covers only IPv4. For IPv6 members, set
+    /// `BRUIT_BIND=[::]:7946`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the address is not `host:port`, or cannot be resolved.
+    pub fn bind_addr(&self) -> Result<SocketAddr, StartError> {
+        self.setup.resolve_bind_address()
+    }
+
+    /// Starts a member that runs `app` in your own event loop, and joins through the [`seeds`](Self::seeds).
+    ///
+    /// `local` is the address of the loop's socket. Other threads call `waker` to end the loop's current or next sleep.
+    /// It must neither block nor use the host. This call waits for the disk, but not for the network.
+    ///
+    /// With a [`multicast`](Self::multicast) group, the loop must join that group, and pass its datagrams to
+    /// port 0.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a setting or a seed is invalid, or if a directory is unusable. The loop owns the transport, so a
+    /// [`socket`](Self::socket) is an error too.
+    #[doc(alias = "sans-IO", alias = "embed", alias = "mio")]
+    pub fn host<A: App>(
+        self,
+        app: A,
+        local: SocketAddr,
+        waker: impl Fn() + Send + Sync + 'static,
+    ) -> Result<Host<A>, StartError> {
+        if self.socket.is_some() {
+            let source =
+                io::Error::other("the event loop of a host sends its datagrams; remove `Builder::socket`");
+            return Err(StartError::system("use the socket", source));
+        }
+        self.setup.check_voters(self.voters.as_deref())?;
+
+        let finish = |opened: Opened| {
+            opened.with_keys(self.keys)?.with_new_cluster(self.new_cluster)?.try_with_voters(self.voters)
+        };
+        Host::start(self.setup, finish, app, local, Box::new(waker))
+    }
+
+    /// Binds this port on all interfaces, dual-stack where available, and spawns the node's thread.
+    ///
+    /// For a DNS name with both IPv4 and IPv6 addresses, the node uses IPv4, so that members bound to
+    /// `0.0.0.0` can reach it.
+    ///
+    /// # Errors
+    ///
+    /// See [`start`](Self::start).
+    pub fn start_on_port(self, port: u16) -> Result<(Bruit, Notices), StartError> {
+        if self.socket.is_some() {
+            return self.start(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)));
+        }
+        let opened = self.setup.open_on_port(port)?;
+        let opened = opened.with_keys(self.keys)?.with_new_cluster(self.new_cluster)?;
+        run(opened.try_with_voters(self.voters)?.with_gso(self.gso), None)
+    }
+}
+
+fn run(mut opened: Opened, custom: Option<Arc<dyn Socket>>) -> Result<(Bruit, Notices), StartError> {
+    let poll = Poll::new().map_err(|source| StartError::system("create a poller", source))?;
+    let waker =
+        Waker::new(poll.registry(), WAKER).map_err(|source| StartError::system("create a waker", source))?;
+
+    let mut sockets: Vec<_> =
+        opened.take_receivers().into_iter().inspect(gso::accept).map(UdpSocket::from_std).collect();
+    for (i, socket) in sockets.iter_mut().enumerate() {
+        poll.registry()
+            .register(socket, Token(i), Interest::READABLE)
+            .map_err(|source| StartError::system("watch the socket", source))?;
+    }
+
+    let waker = Arc::new(PollWaker(waker));
+    let sockets = match custom.or_else(|| opened.transport_socket()) {
+        Some(socket) => Receivers::Custom(socket, Arc::clone(&waker).into()),
+        None => Receivers::System(sockets),
+    };
+
+    let (shared, notices) = opened.run(ThreadWakeUp::new(waker))?;
+    let event_loop = EventLoop::new(Turn::new(Arc::clone(&shared)), sockets, poll);
+    let thread = thread::Builder::new()
+        .name("bruit-udp".to_owned())
+        .spawn(move || event_loop.run())
+        .map_err(|source| StartError::system("start a thread", source))?;
+    Ok((Bruit::new(shared, thread.thread().id()), notices))
+}
