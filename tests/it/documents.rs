@@ -47,65 +47,6 @@ fn code_fragments_in_the_docs_appear_in_the_sources() {
     }
 }
 
-/// Returns the first segment of each path in the use tree at the start of `text`.
-fn first_segments(text: &str) -> Vec<&str> {
-    fn name(text: &str) -> &str {
-        text.trim_start().split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default()
-    }
-    if !text.starts_with('{') {
-        return vec![name(text)];
-    }
-
-    let mut names = Vec::new();
-    let mut depth = 0;
-    for (at, c) in text.char_indices() {
-        match c {
-            '{' => depth += 1,
-            '}' if depth == 1 => break,
-            '}' => depth -= 1,
-            _ => {}
-        }
-        if depth == 1 && matches!(c, '{' | ',') {
-            names.push(name(&text[at + 1..]));
-        }
-    }
-    names.retain(|name| !name.is_empty());
-    names
-}
-
-/// Returns the names that follow `prefix` in `text`, directly or in braces.
-fn names_after<'a>(text: &'a str, prefix: &str) -> Vec<&'a str> {
-    text.split(prefix).skip(1).flat_map(first_segments).collect()
-}
-
-/// For released programs, `bruit` also exports every name at its root. Rustdoc does not list those paths.
-#[test]
-fn manual_imports_only_documented_paths() {
-    let facade = read(&root().join("drivers/bruit/src/lib.rs"));
-    let mut files = vec![root().join("README.md"), root().join("drivers/bruit/README.md")];
-    collect(&root().join("docs"), "md", &mut files);
-    collect(&root().join("docs/examples"), "rs", &mut files);
-
-    let mut hidden = Vec::new();
-    for file in files {
-        let mut code = read(&file);
-        if file.extension().is_some_and(|extension| extension == "md") {
-            // The prose names log targets, which look like paths.
-            code = code.split("```").filter(|block| block.starts_with("rust")).collect();
-        }
-
-        for (prefix, driver) in [("bruit::", "use bruit_udp::"), ("bruit::tokio::", "use bruit_tokio::")] {
-            let documented = names_after(&facade, driver);
-            for name in names_after(&code, prefix) {
-                if name != "tokio" && !documented.contains(&name) {
-                    hidden.push(format!("{}: {prefix}{name}", file.display()));
-                }
-            }
-        }
-    }
-    assert!(hidden.is_empty(), "rustdoc does not list these paths:\n{}", hidden.join("\n"));
-}
-
 /// A reader who copies the code blocks of the page gets the complete program and its test.
 #[test]
 fn tutorial_shows_the_whole_service() {

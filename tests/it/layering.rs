@@ -24,8 +24,8 @@ const CORE_LAYERS: [(&str, &[&str]); 9] = [
     ("app", &[REST]),
 ];
 
-/// The modules of `drivers/common`, the lowest first.
-const DRIVER_LAYERS: [&str; 16] = [
+/// The modules of `drivers/bruit`, the lowest first.
+const DRIVER_LAYERS: [&str; 19] = [
     "base",
     "disk",
     "discovery",
@@ -37,11 +37,14 @@ const DRIVER_LAYERS: [&str; 16] = [
     "monitoring",
     "driver",
     "socket",
-    "transport",
+    "connections",
     "handle",
     "setup",
     "host",
+    "names",
     "udp",
+    "tokio",
+    "internal",
 ];
 
 /// The modules of the agent, the lowest first.

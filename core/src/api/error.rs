@@ -209,8 +209,8 @@ impl fmt::Display for ConfigError {
             Self::NobodyId => write!(f, "node id 0 is reserved; choose a different id"),
             Self::Restored { slot } => write!(f, "the restored bytes of slot {slot:?} are not valid"),
             Self::WriteAheadLog => f.write_str(
-                "unclean stop: the registers are intact, but in a driver's registers-log.wal; keep all files, and read \
-                 them with `bruit::internal::StateDir::restore`, or start and stop that driver once",
+                "unclean stop: the registers are intact, but in a driver's registers-log.wal; keep all files, and start \
+                 and stop that driver once",
             ),
             Self::DamagedFile { slot, damage: Damage::OtherFormat } => write!(
                 f,

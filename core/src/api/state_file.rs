@@ -4,7 +4,7 @@
 //! flipped bit on one disk can change a value on all members. A custom event loop should therefore write
 //! [`encode`]d files, and load them with [`Boot::restore_file`]. bruit's drivers use the same format, so
 //! either can open a state directory of the other. After the crash of a driver, the registers are in its
-//! write-ahead log, which only `bruit::internal::StateDir` reads.
+//! write-ahead log, which only that driver reads.
 //!
 //! ```text
 //! "bruitslt"  format u16  slot u16  owner u64  length u32  content …  crc-32c u32      (little-endian)

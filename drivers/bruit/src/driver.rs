@@ -65,7 +65,7 @@ pub(crate) use supervision::{Heartbeat, IfBlocked};
 use wall_clock::WallClockWatch;
 
 /// The maximum number of queued datagrams that must be sent from a fresh port. See
-/// [`Driver::take_sends_anew`].
+/// [`Driver::take_new_port_datagrams`].
 const FRESH_PORT_SENDS_MAX: usize = 64;
 /// The maximum number of addresses queued for [`Driver::take_batch_receivers`]. Datagrams to any further
 /// address are sent one by one.
@@ -73,14 +73,14 @@ const BATCH_RECEIVERS_MAX: usize = 256;
 
 /// A datagram that must be sent from a fresh source port. See [`Action::SendFromNewPort`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SendAnew {
+pub(crate) struct NewPortDatagram {
     /// The destination.
     pub to: SocketAddr,
     /// The datagram.
     pub bytes: Vec<u8>,
-    /// Whether to reuse the port that was most recently opened for a `SendAnew`, instead of opening a new
+    /// Whether to reuse the port that was most recently opened for a `NewPortDatagram`, instead of opening a new
     /// port.
-    pub again: bool,
+    pub reuse: bool,
 }
 
 /// The result of a ping: its round-trip time, or `None` if no attempt got a response.
@@ -114,7 +114,7 @@ pub(crate) struct Lifecycle {
 /// What the event loop must know, besides the datagrams, when it next sends.
 #[derive(Debug, Default)]
 struct Sends {
-    from_fresh_port: Vec<SendAnew>,
+    from_fresh_port: Vec<NewPortDatagram>,
     /// The destinations to which several datagrams may be sent in one batch.
     batch_receivers: Vec<SocketAddr>,
 }
@@ -129,7 +129,7 @@ impl Sends {
 /// Wraps a node and handles the journal, notices and persistence for each event. The caller sends the
 /// datagrams.
 #[derive(Debug)]
-pub struct Driver {
+pub(crate) struct Driver {
     pub(crate) node: NodeCell,
     pub(crate) lifecycle: Lifecycle,
 
@@ -211,7 +211,7 @@ impl Driver {
     ///
     /// # Errors
     /// The thread could not be started, which stops the node, or the node already has a directory.
-    pub fn keep_slots_in(
+    pub(crate) fn keep_slots_in(
         &mut self,
         state: StateDir,
         done: impl FnMut(Slot, u64, Result<(), StateError>) + Send + 'static,
@@ -236,16 +236,15 @@ impl Driver {
     ///
     /// The agent calls this before it passes the deadline of a lock to another process. The call does not wait for
     /// the disk. It returns whether it has taken effect, and may be repeated until then.
-    #[doc(hidden)]
     #[must_use]
-    pub fn reserve_locks_after_exit(&self) -> bool {
+    pub(crate) fn reserve_locks_after_exit(&self) -> bool {
         !self.is_stopped() && self.store.as_ref().is_none_or(Store::withdraw_note)
     }
 
     /// Returns the slots (units of persistent state, one file each) whose latest write to the state directory
     /// has failed.
     #[must_use]
-    pub fn unwritten_slots(&self) -> BTreeSet<Slot> {
+    pub(crate) fn unwritten_slots(&self) -> BTreeSet<Slot> {
         self.unwritten.slots()
     }
 
@@ -255,19 +254,19 @@ impl Driver {
 
     /// Returns the node.
     #[must_use]
-    pub const fn node(&self) -> &Node {
+    pub(crate) const fn node(&self) -> &Node {
         self.node.get()
     }
 
     /// Returns the node's clock.
     #[must_use]
-    pub const fn clock(&self) -> Clock {
+    pub(crate) const fn clock(&self) -> Clock {
         self.clock
     }
 
     /// Returns the node's custom runtime, or `None` if it runs on the operating system.
     #[must_use]
-    pub fn runtime(&self) -> Option<&Arc<dyn Runtime>> {
+    pub(crate) fn runtime(&self) -> Option<&Arc<dyn Runtime>> {
         self.environment.0.as_ref()
     }
 
@@ -279,7 +278,7 @@ impl Driver {
     /// # Panics
     /// Propagates a panic of the node, which is a bug in bruit. The driver stops first, which ends its
     /// subscriptions and tokens.
-    pub fn step(&mut self, event: Event<'_>, out: &mut Outbox) -> Option<Result<Answer, Rejected>> {
+    pub(crate) fn step(&mut self, event: Event<'_>, out: &mut Outbox) -> Option<Result<Answer, Rejected>> {
         self.step_for(&mut Issuer::Reader, event, out).answer
     }
 
@@ -417,7 +416,7 @@ impl Driver {
             Action::Send { .. } | Action::WakeAt(_) | Action::Reseed => {}
             Action::SendFromNewPort { to, bytes, reuse } => {
                 if self.sends.from_fresh_port.len() < FRESH_PORT_SENDS_MAX {
-                    self.sends.from_fresh_port.push(SendAnew { to, bytes: bytes.into_owned(), again: reuse });
+                    self.sends.from_fresh_port.push(NewPortDatagram { to, bytes: bytes.into_owned(), reuse });
                 }
             }
             Action::Answer(answer) => {
@@ -500,7 +499,7 @@ impl Driver {
 
     /// Takes the datagrams that must be sent from a fresh port. A UDP driver should call this after each
     /// event. Datagrams that are not taken count as lost.
-    pub fn take_sends_anew(&mut self) -> Vec<SendAnew> {
+    pub(crate) fn take_new_port_datagrams(&mut self) -> Vec<NewPortDatagram> {
         std::mem::take(&mut self.sends.from_fresh_port)
     }
 
@@ -511,7 +510,7 @@ impl Driver {
     }
 
     /// Notifies the application of a non-fatal driver error.
-    pub fn report_trouble(&mut self, trouble: Trouble) {
+    pub(crate) fn report_trouble(&mut self, trouble: Trouble) {
         self.push(DriverNotice::Trouble(trouble));
     }
 
@@ -544,20 +543,20 @@ impl Driver {
 
     /// Takes the pending `tracing` events. Emit them after unlocking the driver, because a `tracing`
     /// subscriber may call the driver.
-    pub fn take_log(&mut self) -> LogEvents {
+    pub(crate) fn take_log(&mut self) -> LogEvents {
         self.log.take()
     }
 
     /// Returns the time of the next tick, or `None` if no tick is scheduled or the node has stopped.
     #[must_use]
-    pub fn next_wake(&self) -> Option<Time> {
+    pub(crate) fn next_wake(&self) -> Option<Time> {
         let own = [self.locks_due(), self.callers.registers.next_deadline(), self.supervisors.next_check];
         let wake = own.into_iter().chain([self.node.next_wake()]).flatten().min();
         if self.is_stopped() { None } else { wake }
     }
 
     /// Returns [`next_wake`](Self::next_wake), and records that the event loop sleeps until then.
-    pub fn fall_asleep(&mut self) -> Option<Time> {
+    pub(crate) fn fall_asleep(&mut self) -> Option<Time> {
         let wake = self.next_wake();
         self.asleep_until = wake.unwrap_or(Time::MAX);
         wake
@@ -565,7 +564,7 @@ impl Driver {
 
     /// Returns whether the event loop must be woken because it would sleep past the next tick.
     #[must_use]
-    pub fn must_wake_loop(&self) -> bool {
+    pub(crate) fn must_wake_loop(&self) -> bool {
         // Under load, the loop has usually been woken already, which saves searching all timers.
         self.asleep_until > Time::ZERO && self.next_wake().is_some_and(|wake| wake < self.asleep_until)
     }
@@ -583,50 +582,48 @@ impl Driver {
     /// Returns whether enough members acknowledged the last leave, and one the last writes to the member map.
     /// Returns `None` if no leave has completed.
     #[must_use]
-    pub const fn departed(&self) -> Option<bool> {
+    pub(crate) const fn departed(&self) -> Option<bool> {
         self.lifecycle.departed
     }
 
     /// Retains the result of this ping until [`take_ping`](Self::take_ping) is called.
-    pub fn await_ping(&mut self, ping: PingId) {
+    pub(crate) fn await_ping(&mut self, ping: PingId) {
         self.callers.pings.insert(ping, None);
     }
 
     /// Returns the round-trip time of a ping. Returns `None` while the ping is in flight, and `Some(None)` if
     /// it got no response.
     #[must_use]
-    pub fn ping_end(&self, ping: PingId) -> Option<PingResult> {
+    pub(crate) fn ping_end(&self, ping: PingId) -> Option<PingResult> {
         self.callers.pings.get(&ping).copied().flatten()
     }
 
     /// Forgets the ping, and returns its result like [`ping_end`](Self::ping_end).
-    pub fn take_ping(&mut self, ping: PingId) -> Option<PingResult> {
+    pub(crate) fn take_ping(&mut self, ping: PingId) -> Option<PingResult> {
         self.callers.pings.remove(&ping).flatten()
     }
 
     /// Returns whether the node no longer accepts events: it was stopped, reached [`Phase::Ended`], or
     /// panicked.
     #[must_use]
-    pub const fn is_stopped(&self) -> bool {
+    pub(crate) const fn is_stopped(&self) -> bool {
         matches!(self.lifecycle.state, RunState::Stopped)
     }
 
     /// Returns whether the node has stopped and its subscriptions have ended.
-    #[doc(hidden)]
     #[must_use]
-    pub const fn has_ended(&self) -> bool {
+    pub(crate) const fn has_ended(&self) -> bool {
         self.subscribers.readers.have_ended()
     }
 
     /// Returns whether the node has stopped because it panicked.
     #[must_use]
-    pub const fn has_panicked(&self) -> bool {
+    pub(crate) const fn has_panicked(&self) -> bool {
         self.lifecycle.has_panicked
     }
 
     /// Makes the node panic at the next event that `selects` accepts. Only for tests.
-    #[doc(hidden)]
-    pub fn inject_panic(&mut self, selects: fn(&Event<'_>) -> bool) {
+    pub(crate) fn inject_panic(&mut self, selects: fn(&Event<'_>) -> bool) {
         self.lifecycle.panics_at = Some(selects);
     }
 
@@ -634,7 +631,7 @@ impl Driver {
     ///
     /// **Release the driver's mutex before you drop the returned value.** Dropping the value waits for the
     /// last disk writes, and the writer thread needs the mutex to confirm them.
-    pub fn stop(&mut self) -> LastWrites {
+    pub(crate) fn stop(&mut self) -> LastWrites {
         self.persist_and_halt(&mut Outbox::new());
         self.recorder = Recorder::Off;
         LastWrites { store: self.store.take() }
@@ -694,14 +691,14 @@ impl Driver {
 /// The pending disk writes of a stopped node. Dropping this value waits for them, unless a write takes more
 /// than ten seconds.
 #[must_use = "drop it once the mutex is free"]
-pub struct LastWrites {
+pub(crate) struct LastWrites {
     store: Option<Store>,
 }
 
 impl LastWrites {
     /// Waits like a drop, and returns `false` if the disk has stopped responding.
     #[must_use]
-    pub fn wait(self) -> bool {
+    pub(crate) fn wait(self) -> bool {
         self.store.is_none_or(|mut store| store.close(STALL_MAX))
     }
 }

@@ -22,8 +22,8 @@ use crate::handle::turn::{BATCH_DURATION_MAX, BATCH_READS_MAX, FAILURE_TIMEOUT, 
 use crate::monitoring::metrics::Metrics;
 use crate::monitoring::stop::StopReason;
 use crate::platform::entropy;
-use crate::setup::{NodeSetup, Opened};
-use crate::socket::{DATAGRAM_BYTES_MAX, NodeSocket};
+use crate::setup::{BindTarget, Setup};
+use crate::socket::DATAGRAM_BYTES_MAX;
 use backend::Resources;
 use files::Files;
 use outlet::Outlet;
@@ -66,24 +66,25 @@ pub struct Host<A> {
 }
 
 impl<A: App> Host<A> {
-    /// Starts the member and its application, and begins to join. `finish` applies the builder's other options.
-    #[doc(hidden)]
-    pub fn start(
-        mut setup: NodeSetup,
-        finish: impl FnOnce(Opened) -> Result<Opened, StartError>,
+    /// Starts the member and its application, and begins to join.
+    pub(crate) fn start(
+        mut setup: Setup,
         app: A,
         local: SocketAddr,
         waker: Box<dyn Fn() + Send + Sync>,
     ) -> Result<Self, StartError> {
-        let seeds = setup.contacts();
-        setup.has_joined_group = true;
-        let outlet = Arc::new(Outlet::new(local, waker));
-        let socket = NodeSocket::custom(Arc::<Outlet>::clone(&outlet));
-        let socket = socket.map_err(|source| StartError::system("use the address", source))?;
+        if setup.socket.is_some() {
+            let source =
+                io::Error::other("the event loop of a host sends its datagrams; remove `Builder::socket`");
+            return Err(StartError::system("use the socket", source));
+        }
+        setup.check_voters()?;
 
-        let mut opened = setup.open_on(socket, None)?;
-        opened.started.driver.app_notices = Some(VecDeque::new());
-        let (shared, _) = finish(opened)?.run(Arc::clone(&outlet))?;
+        let seeds = setup.contacts();
+        let outlet = Arc::new(Outlet::new(local, waker));
+        setup.socket = Some(Arc::<Outlet>::clone(&outlet));
+        setup.is_hosted = true;
+        let (shared, _) = setup.open(&BindTarget::Port(0), None)?.run(Arc::clone(&outlet))?;
         let turn = Turn::new(shared);
 
         let dir = turn.shared().lock().state_dir();

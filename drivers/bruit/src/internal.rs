@@ -1,7 +1,9 @@
 //! What the agent, the simulator and the fuzz targets need from the drivers. It may change in any release.
 
+pub use crate::base::oneshot::Call;
 pub use crate::base::path::anchored;
 pub use crate::base::seed::{BadSeed, Seed, split_list};
+pub use crate::base::waiters::{KeySpace, Topic};
 pub use crate::base::{clock, text};
 #[cfg(feature = "tcp")]
 pub use crate::connections::{check_certificates, frames::fuzz as fuzz_frames};

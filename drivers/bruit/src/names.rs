@@ -85,7 +85,7 @@ pub mod coordination {
 
 /// The error types.
 pub mod errors {
-    pub use crate::base::trouble::Trouble;
+    pub use crate::base::trouble::{BadLine, Trouble};
     pub use crate::error::register::RegisterError;
     pub use crate::error::{AcquireError, JoinError, RequestError, RotateError, StartError, ValueError};
     pub use crate::monitoring::stop::StopReason;

@@ -107,7 +107,6 @@ pub fn preset(name: &str, cluster: &str) -> Result<Config, String> {
 }
 
 /// Returns a warning if the lease is so long that it is probably mistyped.
-#[doc(hidden)]
 #[must_use]
 pub fn lease_warning(config: &Config) -> Option<String> {
     /// Four times the longest lease of a preset.

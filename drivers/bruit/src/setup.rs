@@ -1,14 +1,13 @@
 //! Node startup: binds the sockets, persists the epoch and creates the node.
 
-#[macro_use]
 mod custom;
-#[macro_use]
 pub(crate) mod env;
 mod env_choices;
 #[macro_use]
 mod setters;
 mod transport;
 
+use std::collections::VecDeque;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
@@ -19,56 +18,72 @@ use bruit_core::{Command, ConfigError, Event, Keyring, Layers, NodeId, Outbox, b
 use crate::base::path::anchored;
 use crate::base::seed::{BadSeed, Seed, look_up};
 use crate::disk::keyring::{KeyFile, Keys};
-use crate::driver::{Settings, Started};
+use crate::driver::{Driver, Settings, Started};
 use crate::error::StartError;
 use crate::handle::shared::{Shared, WakeUp};
 use crate::handle::stats::Status;
-use crate::options::{DEFAULT_PORT, Spelling, Transport, full_bind_address, lease_warning};
+use crate::options::{DEFAULT_PORT, Transport, full_bind_address, lease_warning};
 use crate::platform::runtime::{Runtime, Socket, look_up as look_up_in};
 use crate::setup::env_choices::EnvChoices;
 use crate::socket::membership::InterfaceLookup;
 use crate::socket::multicast::Multicast;
-use crate::socket::{NodeSocket, canonical};
+use crate::socket::{NodeSocket, canonical, gso};
 use crate::subscriptions::notices::Notices;
 
-/// The settings that a driver's builder collects. `builder_methods!` defines the setters.
+/// The address that a node should bind.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct NodeSetup {
-    /// The node's settings. `addr` is filled in when the socket is bound.
-    pub settings: Settings,
-    /// The layers that the node runs.
-    pub layers: Layers,
-    /// Overrides `election.durable`, which a state directory otherwise enables.
-    pub durable_tokens: Option<bool>,
-    /// Whether the settings for voters that keep their state directories apply.
-    pub has_persistent_voters: bool,
-    /// The advertised address, if it differs from the bound address.
-    pub advertise: Option<SocketAddr>,
-    /// How the datagrams travel.
-    pub transport: Transport,
-    /// A file with one `host:port` per line, reloaded when it changes.
-    pub peers_file: Option<PathBuf>,
-    /// The multicast group to listen on.
-    pub multicast: Option<Multicast>,
-    /// Finds the interface of the multicast group again, if the application has chosen it by its name.
-    pub interface_lookup: Option<InterfaceLookup>,
-    /// The address that `connect` binds, or an empty string for the default port on all interfaces.
-    pub bind: String,
-    /// The seeds through which `connect` joins.
-    pub seeds: Vec<String>,
-    pub(crate) env: EnvChoices,
-    /// Whether the event loop of a host has joined the multicast group itself.
-    pub(crate) has_joined_group: bool,
+pub(crate) enum BindTarget {
+    /// `host:port`.
+    Addr(String),
+    /// This port on all interfaces. Port 0 selects a free port.
+    Port(u16),
 }
 
-impl NodeSetup {
+/// The choices that a driver's builder collects. `builder_methods!` defines the setters.
+#[derive(Clone, Debug)]
+pub(crate) struct Setup {
+    /// The node's settings. `addr` is filled in when the socket is bound.
+    pub(crate) settings: Settings,
+    pub(crate) keys: Option<Keys>,
+    /// The names of the first voters.
+    pub(crate) voters: Option<Vec<String>>,
+    /// Whether no process of the cluster has run before.
+    pub(crate) is_new_cluster: bool,
+    /// Whether datagrams may be sent in batches.
+    pub(crate) has_gso: bool,
+    /// The application's socket, which replaces UDP.
+    pub(crate) socket: Option<Arc<dyn Socket>>,
+    /// Whether the settings for voters that keep their state directories apply.
+    pub(crate) has_persistent_voters: bool,
+    /// The advertised address, if it differs from the bound address.
+    pub(crate) advertise: Option<SocketAddr>,
+    /// How the datagrams travel.
+    pub(crate) transport: Transport,
+    /// A file with one `host:port` per line, reloaded when it changes.
+    pub(crate) peers_file: Option<PathBuf>,
+    /// The multicast group to listen on.
+    pub(crate) multicast: Option<Multicast>,
+    /// Finds the interface of the multicast group again, if the application has chosen it by its name.
+    pub(crate) interface_lookup: Option<InterfaceLookup>,
+    /// The address that `connect` binds, or an empty string for the default port on all interfaces.
+    pub(crate) bind: String,
+    /// The seeds through which `connect` joins.
+    pub(crate) seeds: Vec<String>,
+    pub(crate) env: EnvChoices,
+    /// Whether the node runs in a host, whose loop joins the multicast group and whose application gets the notices.
+    pub(crate) is_hosted: bool,
+}
+
+impl Setup {
     /// Creates the settings for a node that runs these layers.
-    pub fn new(layers: Layers, name: impl Into<String>, config: bruit_core::Config) -> Self {
+    pub(crate) fn new(layers: Layers, name: impl Into<String>, config: bruit_core::Config) -> Self {
         Self {
-            settings: Settings::new(name, SocketAddr::from(([0, 0, 0, 0], 0)), config),
-            layers,
-            durable_tokens: None,
+            settings: Settings { layers, ..Settings::new(name, SocketAddr::from(([0, 0, 0, 0], 0)), config) },
+            keys: None,
+            voters: None,
+            is_new_cluster: false,
+            has_gso: true,
+            socket: None,
             has_persistent_voters: false,
             advertise: None,
             transport: Transport::udp(),
@@ -77,22 +92,28 @@ impl NodeSetup {
             interface_lookup: None,
             bind: String::new(),
             seeds: Vec::new(),
-            has_joined_group: false,
+            is_hosted: false,
             env: EnvChoices::default(),
         }
     }
 
     /// Returns the address that `connect` binds, or `None` for the default port on all interfaces.
     #[must_use]
-    pub fn bind_address(&self) -> Option<String> {
+    pub(crate) fn bind_address(&self) -> Option<String> {
         full_bind_address(&self.bind, self.multicast.map(|multicast| multicast.group))
+    }
+
+    /// Returns what `connect` binds. A custom socket has its address already.
+    pub(crate) fn connect_target(&self) -> BindTarget {
+        let port = if self.socket.is_some() { 0 } else { DEFAULT_PORT };
+        self.bind_address().map_or(BindTarget::Port(port), BindTarget::Addr)
     }
 
     /// Resolves the address that the event loop of a host should bind.
     ///
     /// # Errors
     /// The address is not `host:port`, or the host does not exist.
-    pub fn resolve_bind_address(&self) -> Result<SocketAddr, StartError> {
+    pub(crate) fn resolve_bind_address(&self) -> Result<SocketAddr, StartError> {
         let Some(addr) = self.bind_address() else { return Ok(([0, 0, 0, 0], DEFAULT_PORT).into()) };
 
         let first = look_up(addr.trim())
@@ -102,51 +123,26 @@ impl NodeSetup {
 
     /// Returns the seeds through which `connect` joins, including the multicast group.
     #[must_use]
-    pub fn contacts(&self) -> Vec<String> {
+    pub(crate) fn contacts(&self) -> Vec<String> {
         self.seeds.iter().cloned().chain(self.group().map(|group| group.to_string())).collect()
     }
 
-    /// Binds the first usable address of `addr` (`host:port`) and creates the node. May block on DNS and the
-    /// disk.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the address cannot be bound, a setting is out of range, or a directory is unusable.
-    pub fn open(self, addr: &str) -> Result<Opened, StartError> {
-        let socket = bind(addr, |addr| self.bind_socket(addr))?;
-        self.open_on(socket, None)
+    /// Binds the first usable address of `target`, unless there is a custom socket, and creates the node. Without a
+    /// runtime, this may block on DNS and the disk.
+    pub(crate) fn open(
+        self,
+        target: &BindTarget,
+        runtime: Option<Arc<dyn Runtime>>,
+    ) -> Result<Opened, StartError> {
+        let socket = match (&self.socket, target) {
+            (Some(socket), _) => custom::socket_at(Arc::clone(socket), target, runtime.as_deref())?,
+            (None, BindTarget::Addr(addr)) => bind(addr, |addr| self.bind_socket(addr))?,
+            (None, BindTarget::Port(port)) => self.bind_socket_anywhere(*port)?,
+        };
+        self.open_on(socket, runtime)
     }
 
-    /// Binds a free port on all local addresses, and creates the node.
-    ///
-    /// # Errors
-    /// See [`open_on_port`](Self::open_on_port).
-    pub fn open_anywhere(self) -> Result<Opened, StartError> {
-        self.open_on_port(0)
-    }
-
-    /// Binds `port` on all local addresses, and creates the node. Port 0 selects a free port.
-    ///
-    /// On systems other than Linux, a node with an IPv4 multicast group binds only the IPv4 addresses.
-    ///
-    /// # Errors
-    /// See [`open`](Self::open).
-    pub fn open_on_port(self, port: u16) -> Result<Opened, StartError> {
-        let socket = self.bind_socket_anywhere(port)?;
-        self.open_on(socket, None)
-    }
-
-    /// Creates the node with a custom runtime and one of that runtime's sockets. The driver's loop reads the
-    /// socket itself, so there are no [receivers](Opened::take_receivers).
-    ///
-    /// # Errors
-    /// See [`open`](Self::open). A custom runtime does not support multicast.
-    pub fn open_in(self, runtime: Arc<dyn Runtime>, socket: Arc<dyn Socket>) -> Result<Opened, StartError> {
-        let socket = NodeSocket::custom(socket);
-        self.open_on(socket.map_err(|source| StartError::system("use the socket", source))?, Some(runtime))
-    }
-
-    pub(crate) fn open_on(
+    fn open_on(
         mut self,
         mut socket: NodeSocket,
         runtime: Option<Arc<dyn Runtime>>,
@@ -157,43 +153,77 @@ impl NodeSetup {
             tracing::warn!(target: "bruit::driver", "{warning}");
         }
 
+        let receivers = self.receivers(&mut socket)?;
+        if !self.has_gso {
+            socket.disable_gso();
+        }
+
         let bound = socket.local();
         let mut addr = canonical(self.advertise.unwrap_or(bound));
         if addr.port() == 0 {
             addr.set_port(bound.port());
         }
+        self.settings.addr = socket.sender(addr);
 
-        let mut receivers = Vec::new();
-        if socket.is_os_socket() {
-            receivers
-                .push(socket.receiver().map_err(|source| StartError::system("clone the socket", source))?);
+        let mut started = self.settings.clone().start(runtime)?;
+        if self.is_hosted {
+            started.driver.app_notices = Some(VecDeque::new());
         }
+        let keys = self.keys.take().map(|keys| set_keys(&mut started.driver, keys)).transpose()?;
+        if self.is_new_cluster {
+            let result = started.driver.step(Event::Command(Command::NewCluster), &mut Outbox::new());
+            result.transpose().map_err(|_| StartError::NotNew)?;
+        }
+        self.name_voters(&mut started.driver)?;
+
+        Ok(Opened { socket, receivers, started, peers_file: self.peers_file, keys })
+    }
+
+    /// Joins the multicast group, and returns the sockets that the loop must read.
+    fn receivers(&mut self, socket: &mut NodeSocket) -> Result<Receivers, StartError> {
+        let mut sockets = Vec::new();
+        if socket.is_os_socket() {
+            sockets.push(socket.receiver().map_err(|source| StartError::system("clone the socket", source))?);
+        }
+
         if let Some(multicast) = self.multicast.or_else(|| self.configured_group()) {
-            let joined = if self.has_joined_group {
+            let joined = if self.is_hosted {
                 multicast.validate().map(|()| None)
             } else {
-                multicast.join(self.interface_lookup.take(), &mut socket)
+                multicast.join(self.interface_lookup.take(), socket)
             };
             let group = multicast.group;
-            receivers.extend(joined.map_err(|source| StartError::Multicast { group, source })?);
+            sockets.extend(joined.map_err(|source| StartError::Multicast { group, source })?);
         }
 
-        self.settings.addr = socket.sender(addr);
-        let may_vote = !self.has_persistent_voters || self.settings.state_dir.is_some();
-        Settings::apply_state_dir(&mut self.settings.config, self.settings.state_dir.as_deref());
-        let election = &mut self.settings.config.election;
-        election.durable = self.durable_tokens.unwrap_or(election.durable);
+        let connections = socket.connections().map(|socket| Arc::clone(socket) as Arc<dyn Socket>);
+        Ok(self.socket.take().or(connections).map_or(Receivers::System(sockets), Receivers::Custom))
+    }
 
-        let started = self.settings.start_with_layers(self.layers, runtime)?;
-        Ok(Opened {
-            socket,
-            receivers,
-            started,
-            peers_file: self.peers_file,
-            keys: None,
-            spelling: self.env.spelling,
-            may_vote,
-        })
+    /// Passes the first voters to the node. Fails if they include this member, but it has no coordination layer, or
+    /// they are declared persistent and it has no state directory.
+    fn name_voters(&mut self, driver: &mut Driver) -> Result<(), StartError> {
+        let Some(names) = self.voters.take() else { return Ok(()) };
+        let is_voter = names.iter().any(|name| NodeId::from_name(name) == self.settings.id);
+
+        // A member that cannot vote ignores the list, so that all members can share their variables.
+        if !self.settings.layers.has_coordination() {
+            return if is_voter {
+                Err(ConfigError::MissingLayer { setting: "a voter" }.into())
+            } else {
+                Ok(())
+            };
+        }
+        if is_voter && self.has_persistent_voters && self.settings.state_dir.is_none() {
+            return Err(StartError::DisklessVoter);
+        }
+
+        if self.env.spelling.voters_error(&names).is_some() {
+            driver.await_roster_of(names);
+        } else {
+            driver.name_voters(names);
+        }
+        Ok(())
     }
 
     fn group(&self) -> Option<SocketAddr> {
@@ -213,106 +243,48 @@ impl NodeSetup {
     }
 }
 
+/// The keys of a node, and the file that they came from.
+type LoadedKeys = (Option<KeyFile>, Keyring);
+
+fn set_keys(driver: &mut Driver, keys: Keys) -> Result<LoadedKeys, StartError> {
+    let keyring = keys.read()?;
+    driver.set_keyring(keyring.clone(), &mut Outbox::new());
+
+    let file = if let Keys::File(path) = keys { Some(KeyFile::new(anchored(&path))) } else { None };
+    Ok((file, keyring))
+}
+
+/// The sockets that a driver's loop must read.
+#[derive(Debug)]
+pub(crate) enum Receivers {
+    /// The node's own socket, and a second one if the multicast group needs it. They are in non-blocking mode.
+    System(Vec<UdpSocket>),
+    /// The socket of the application, or of a TCP or TLS transport.
+    Custom(Arc<dyn Socket>),
+}
+
 /// A node that is ready to run, with its sockets bound. Dropping it releases the sockets and directories.
 #[derive(Debug)]
-pub struct Opened {
+pub(crate) struct Opened {
     socket: NodeSocket,
-    receivers: Vec<UdpSocket>,
-    pub(crate) started: Started,
+    receivers: Receivers,
+    started: Started,
     peers_file: Option<PathBuf>,
-    /// The keys, and the file that they came from.
-    keys: Option<(Option<KeyFile>, Keyring)>,
-    spelling: Spelling,
-    /// False if the voters are declared persistent, but this member has no state directory.
-    may_vote: bool,
+    keys: Option<LoadedKeys>,
 }
 
 impl Opened {
-    /// Encrypts all datagrams with these keys.
-    ///
-    /// # Errors
-    /// The key file is missing or invalid.
-    pub fn with_keys(mut self, keys: Option<Keys>) -> Result<Self, StartError> {
-        let Some(keys) = keys else { return Ok(self) };
-        let keyring = keys.read()?;
-        self.started.driver.set_keyring(keyring.clone(), &mut Outbox::new());
-        let file = if let Keys::File(path) = keys { Some(KeyFile::new(anchored(&path))) } else { None };
-        self.keys = Some((file, keyring));
-        Ok(self)
-    }
-
-    /// Sets the initial voters. All members must use the same list.
-    #[must_use]
-    pub fn with_voters(mut self, names: Option<Vec<String>>) -> Self {
-        let driver = &mut self.started.driver;
-        match names {
-            Some(names) if self.spelling.voters_error(&names).is_some() => driver.await_roster_of(names),
-            Some(names) => driver.name_voters(names),
-            None => {}
+    pub(crate) fn take_receivers(&mut self) -> Receivers {
+        let receivers = std::mem::replace(&mut self.receivers, Receivers::System(Vec::new()));
+        if let Receivers::System(sockets) = &receivers {
+            sockets.iter().for_each(gso::accept);
         }
-        self
-    }
-
-    /// Works like [`with_voters`](Self::with_voters), but first checks this member's disk.
-    ///
-    /// # Errors
-    /// The voters include this member, but it has no coordination layer, or they are declared persistent and it has
-    /// no state directory.
-    pub fn try_with_voters(self, names: Option<Vec<String>>) -> Result<Self, StartError> {
-        let node = self.started.driver.node();
-        let is_voter = names.iter().flatten().any(|name| NodeId::from_name(name) == node.id());
-
-        // A member that cannot vote ignores the list, so that all members can share their variables.
-        if !node.layers().has_coordination() {
-            return if is_voter {
-                Err(ConfigError::MissingLayer { setting: "a voter" }.into())
-            } else {
-                Ok(self)
-            };
-        }
-        if is_voter && !self.may_vote {
-            return Err(StartError::DisklessVoter);
-        }
-        Ok(self.with_voters(names))
-    }
-
-    /// Declares a [new cluster](Command::NewCluster) if `is_new` is `Some(true)`.
-    ///
-    /// # Errors
-    /// The state directory shows that this member has run before.
-    pub fn with_new_cluster(mut self, is_new: Option<bool>) -> Result<Self, StartError> {
-        if is_new == Some(true) {
-            let result = self.started.driver.step(Event::Command(Command::NewCluster), &mut Outbox::new());
-            result.transpose().map_err(|_| StartError::NotNew)?;
-        }
-        Ok(self)
-    }
-
-    /// Disables UDP generic segmentation offload if `gso` is `Some(false)`.
-    #[must_use]
-    pub const fn with_gso(mut self, gso: Option<bool>) -> Self {
-        if matches!(gso, Some(false)) {
-            self.socket.disable_gso();
-        }
-        self
-    }
-
-    /// Takes the sockets that the driver's loop must read: the node's own socket, and a second one if the
-    /// multicast group needs it. They are in non-blocking mode.
-    #[must_use]
-    pub fn take_receivers(&mut self) -> Vec<UdpSocket> {
-        std::mem::take(&mut self.receivers)
-    }
-
-    /// Returns the socket of a TCP or TLS transport, which the driver's loop must read like a custom one.
-    #[must_use]
-    pub fn transport_socket(&self) -> Option<Arc<dyn Socket>> {
-        self.socket.connections().map(|socket| Arc::clone(socket) as Arc<dyn Socket>)
+        receivers
     }
 
     /// Returns the status before the first event.
     #[must_use]
-    pub fn status(&self) -> Status {
+    pub(crate) fn status(&self) -> Status {
         Status::of(&self.started.driver)
     }
 
@@ -321,7 +293,7 @@ impl Opened {
     ///
     /// # Errors
     /// A thread could not be started.
-    pub fn run<W: WakeUp>(self, wake_up: W) -> Result<(Arc<Shared<W>>, Notices), StartError> {
+    pub(crate) fn run<W: WakeUp>(self, wake_up: W) -> Result<(Arc<Shared<W>>, Notices), StartError> {
         let spawn_error = |source| StartError::system("start a thread", source);
         let Started { driver, notices, state } = self.started;
         let shared = Arc::new_cyclic(|weak| Shared::new(driver, self.socket, wake_up, Weak::clone(weak)));

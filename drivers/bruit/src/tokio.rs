@@ -9,16 +9,10 @@
 //! use bruit::Config;
 //! use bruit::tokio::Bruit;
 //!
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let (bruit, mut notices) = Bruit::bind("0.0.0.0:7000", "web-1", Config::lan("shop")).await?;
 //! bruit.join(["web-2.internal:7000", "web-3.internal:7000"])?;
-//! loop {
-//!     tokio::select! {
-//!         Some(notice) = notices.recv() => println!("{notice:?}"),
-//!         _ = tokio::signal::ctrl_c() => break,
-//!     }
-//! }
+//! println!("{:?}", notices.recv().await);
 //! bruit.leave(Duration::from_secs(5)).await?;
 //! # Ok(())
 //! # }
@@ -33,8 +27,7 @@
 //! use bruit::Config;
 //! use bruit::tokio::Bruit;
 //!
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let group = "239.255.66.117:7947".parse()?;
 //! let builder = Bruit::builder("web-1", Config::lan("shop")).multicast(group, None);
 //! let (bruit, notices) = builder.start("0.0.0.0:7000").await?;
@@ -66,8 +59,8 @@
 //! directory. There are two exceptions: the node appends to the optional journal on the current thread,
 //! without fsync, and [`Bruit::rotate_keys`] blocks for two fsyncs.
 //!
-//! **A task that blocks can starve the node**, even on a multi-thread runtime. The member is then suspected,
-//! and loses its locks and shards. Use [`Builder::dedicated_thread`] if that matters.
+//! The node runs on a thread of its own, so a task that blocks does not cost the member its locks and shards.
+//! [`Builder::shared_runtime`] runs it on your runtime instead.
 //!
 //! Do not pause Tokio's test clock. Timeouts would follow it, but the node uses the operating system's clock.
 //!

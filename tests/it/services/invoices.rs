@@ -42,7 +42,7 @@ async fn issue(ledger: &Mutex<Ledger>, token: u64, behaviour: Behaviour) {
 async fn run(host: Host, ledger: Arc<Mutex<Ledger>>, behaviour: Behaviour) -> Result<(), Box<dyn Error>> {
     let config = Config::local("invoices");
     let builder = Bruit::builder(host.name(), config).voters(["n1", "n2", "n3"]).state_dir("state");
-    let (bruit, _) = builder.dedicated_thread().start(host.addr()).await?;
+    let (bruit, _) = builder.start(host.addr()).await?;
     bruit.join(host.seeds())?;
 
     let mut shutdown = pin!(host.shutdown());

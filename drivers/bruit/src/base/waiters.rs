@@ -218,7 +218,7 @@ impl Drop for DeferredWakes<'_> {
 }
 
 /// One caller's interest in a topic. Dropping it removes its waker.
-pub struct Waiter {
+pub(crate) struct Waiter {
     waiters: Waiters,
     topic: Topic,
     number: u64,
@@ -227,12 +227,12 @@ pub struct Waiter {
 impl Waiter {
     /// Wakes `waker` once, at the next change. Keep the driver locked from the check of the condition until
     /// this call, or a change can be missed.
-    pub fn register(&self, waker: &Waker) {
+    pub(crate) fn register(&self, waker: &Waker) {
         self.waiters.lock().topics.entry(self.topic.clone()).or_default().insert(self.number, waker.clone());
     }
 
     /// Registers a watcher that has read all changes of its keys.
-    pub fn watch(&self, waker: &Waker, node: &Node) {
+    pub(crate) fn watch(&self, waker: &Waker, node: &Node) {
         if let Topic::Keys(space, _) = self.topic {
             let mut registry = self.waiters.lock();
             if registry.watched(space).next().is_none() {
@@ -245,7 +245,7 @@ impl Waiter {
     /// Returns the position up to which no change has concerned this watcher, if it has waited since its last
     /// read. It must continue from there, or the changes of other keys would make it fall behind.
     #[must_use]
-    pub fn take_skipped(&self) -> Option<Cursor> {
+    pub(crate) fn take_skipped(&self) -> Option<Cursor> {
         let Topic::Keys(space, _) = self.topic else { return None };
         let mut registry = self.waiters.lock();
 

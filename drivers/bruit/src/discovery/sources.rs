@@ -35,9 +35,8 @@ type LookupResult = io::Result<Vec<SocketAddr>>;
 /// A message from the resolver thread.
 #[derive(Debug)]
 pub(crate) enum Feed {
-    /// The complete current set of peers, possibly unchanged. Pass it to
-    /// [`Driver::set_peers`](crate::driver::Driver::set_peers).
-    Peers(Vec<SocketAddr>),
+    /// The set of peers may have changed. [`Sources::shown`] returns it.
+    Peers,
     /// The first attempt to resolve each name and to read the peers file has completed.
     LookedUp,
     /// A DNS lookup failed, or the peers file is invalid.
@@ -88,19 +87,8 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
-    /// Starts the thread, which calls `feed`.
-    ///
-    /// # Errors
-    /// The thread could not be started.
+    /// Starts the thread, which calls `feed`. Names are resolved more often while the node has no peer or no quorum.
     pub(crate) fn start(
-        peers_file: Option<PathBuf>,
-        feed: impl FnMut(Feed) + Send + 'static,
-    ) -> io::Result<Self> {
-        Self::start_with_isolation_check(peers_file, || Connectivity::Connected, feed)
-    }
-
-    /// Starts the thread. Names are resolved more often while the node has no peer or no quorum.
-    pub(crate) fn start_with_isolation_check(
         peers_file: Option<PathBuf>,
         connectivity: impl Fn() -> Connectivity + Send + 'static,
         feed: impl FnMut(Feed) + Send + 'static,
@@ -263,8 +251,8 @@ impl<A: Fn() -> Connectivity, F: FnMut(Feed)> Worker<A, F> {
         drop(state);
 
         if republish || addrs != self.published {
-            self.published.clone_from(&addrs);
-            (self.feed)(Feed::Peers(addrs));
+            self.published = addrs;
+            (self.feed)(Feed::Peers);
         }
     }
 
@@ -321,24 +309,36 @@ mod tests {
         let path = dir.path().join("peers");
         std::fs::write(&path, "127.0.0.9:7000\n").expect("written");
         let (sender, receiver) = channel();
-        let sources =
-            Sources::start(Some(path.clone()), move |feed| drop(sender.send(feed))).expect("a thread");
+        let sources = Sources::start(
+            Some(path.clone()),
+            || Connectivity::Connected,
+            move |feed| drop(sender.send(feed)),
+        )
+        .expect("a thread");
+        let addr_count = || {
+            sources
+                .shown()
+                .iter()
+                .flat_map(|source| source.addrs.clone())
+                .collect::<std::collections::BTreeSet<_>>()
+                .len()
+        };
 
         let timeout = Duration::from_secs(10);
-        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Peers(peers)) if peers.len() == 1));
+        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Peers)) && addr_count() == 1);
         assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::LookedUp)) && sources.are_looked_up());
 
         sources.add_names(["127.0.0.8:7000".to_owned()]);
-        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Peers(peers)) if peers.len() == 2));
+        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Peers)) && addr_count() == 2);
         assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::LookedUp)));
 
         std::fs::write(&path, "127.0.0.9:7000\n127.0.0.7:7000\nnonsense\n").expect("written");
         assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Trouble(Trouble::PeersLine(_)))));
-        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Peers(peers)) if peers.len() == 3));
+        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Peers)) && addr_count() == 3);
         assert_eq!(sources.shown().len(), 3);
 
         sources.tell_again();
-        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Peers(peers)) if peers.len() == 3));
+        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Peers)) && addr_count() == 3);
 
         drop(sources);
         assert!(receiver.recv_timeout(timeout).is_err(), "the thread ends");

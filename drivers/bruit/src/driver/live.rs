@@ -40,7 +40,6 @@ impl LiveView {
 }
 
 /// A reader's position in the sequence of [`LiveView`]s for one key prefix.
-#[doc(hidden)]
 pub(crate) struct LiveFollower {
     prefix: String,
     /// The driver's change counters for the view and for the member maps, as of the last read.

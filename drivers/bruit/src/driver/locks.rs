@@ -65,20 +65,13 @@ pub(super) struct LeaveGrace {
 }
 
 impl Driver {
-    /// Queues a new local user of a lock, such as a thread or a task. Returns a number that identifies the
-    /// user.
-    ///
-    /// # Errors
-    /// The node rejects the request, or has stopped.
-    pub fn begin_lock(&mut self, name: &str, out: &mut Outbox) -> Result<u64, Rejected> {
-        self.begin_lock_for(name, self.node.config().election.lock_ttl(), out)
-    }
-
-    /// Like [`begin_lock`](Self::begin_lock), with a time to live (TTL). Each user of a name has its own TTL.
-    ///
-    /// # Errors
-    /// The TTL is out of range, or the node rejects the request or has stopped.
-    pub fn begin_lock_for(&mut self, name: &str, ttl: Duration, out: &mut Outbox) -> Result<u64, Rejected> {
+    /// Queues a new local user of a lock, such as a thread or a task. Returns a number that identifies the user.
+    pub(crate) fn begin_lock_for(
+        &mut self,
+        name: &str,
+        ttl: Duration,
+        out: &mut Outbox,
+    ) -> Result<u64, Rejected> {
         // Validate the TTL now, because the node sees it only when the user reaches the front of the queue.
         let config = self.node.config();
         let (min, max) = config.lock_ttl_range().into_inner();
@@ -113,7 +106,7 @@ impl Driver {
     }
 
     /// Releases a lock or cancels the request. After a release, the next local user queues behind the other members.
-    pub fn end_lock(&mut self, name: &str, user: u64, out: &mut Outbox) {
+    pub(crate) fn end_lock(&mut self, name: &str, user: u64, out: &mut Outbox) {
         let was_waiting = matches!(self.lock_state(name, user), Some(LockState::Waiting { .. }))
             && !self.lock_users.stopping.contains_key(name);
         let Some(queue) = self.lock_users.queues.get_mut(name) else { return };
@@ -154,7 +147,7 @@ impl Driver {
 
     /// Sends the releases that still wait for the leader's confirmation of their lock. Call this before
     /// [`stop`](Self::stop), and send the datagrams. Otherwise those locks stay reserved until they expire.
-    pub fn flush_unlocks(&mut self, out: &mut Outbox) {
+    pub(crate) fn flush_unlocks(&mut self, out: &mut Outbox) {
         for name in self.node.locks().releasing().map(str::to_owned).collect::<Vec<_>>() {
             self.unlock(&name, out);
         }
@@ -331,13 +324,13 @@ impl Driver {
     /// Returns the fencing token if this user holds the lock now. Expiry is checked against the current time,
     /// even if the node has not handled an event recently. A stopped node holds no lock.
     #[must_use]
-    pub fn lock_token(&self, name: &str, user: u64) -> Option<u64> {
+    pub(crate) fn lock_token(&self, name: &str, user: u64) -> Option<u64> {
         self.owns_request(name, user).then(|| self.node().locks().token(name, self.clock().now()))?
     }
 
     /// Returns the state of this user's request; `None` if another local user is ahead, or the lock is lost.
     #[must_use]
-    pub fn lock_state(&self, name: &str, user: u64) -> Option<LockState> {
+    pub(crate) fn lock_state(&self, name: &str, user: u64) -> Option<LockState> {
         self.owns_request(name, user).then(|| self.node().locks().state(name))?
     }
 

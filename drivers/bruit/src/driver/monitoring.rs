@@ -43,7 +43,7 @@ pub(crate) struct Monitoring {
 impl Driver {
     /// Returns whether the member is ready, and if not, why. A stopped node is never ready.
     #[must_use]
-    pub fn readiness(&self) -> Readiness {
+    pub(crate) fn readiness(&self) -> Readiness {
         if self.is_stopped() {
             return Readiness::NotUp(Reason::NotRunning);
         }
@@ -52,7 +52,7 @@ impl Driver {
 
     /// Returns why the node has stopped, or `None` while it runs.
     #[must_use]
-    pub fn stop_reason(&self) -> Option<StopReason> {
+    pub(crate) fn stop_reason(&self) -> Option<StopReason> {
         if self.has_panicked() {
             return Some(StopReason::Panicked);
         }
@@ -61,7 +61,7 @@ impl Driver {
 
     /// Returns the counters, the gauges and the health warnings. Takes time linear in the number of members.
     #[must_use]
-    pub fn metrics(&self) -> Metrics {
+    pub(crate) fn metrics(&self) -> Metrics {
         let mut warnings = self.state_warnings();
         warnings.extend(self.error_warnings());
 

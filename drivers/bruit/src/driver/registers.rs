@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use bruit_core::election::Leadership::{Following, Leading};
 use bruit_core::registers::{
-    Recovery, RegisterError as ErrorKind, RegisterOp, RegisterRequest, RegisterResponse, RegisterState,
-    RequestId,
+    RegisterError as ErrorKind, RegisterOp, RegisterRequest, RegisterResponse, RegisterState, RequestId,
 };
 use bruit_core::{Command, Event, Field, Notice, Outbox, Rejected};
 
@@ -46,15 +45,6 @@ impl Driver {
         let (sender, call) = RegisterCall::channel();
         let waits_until = timeout.map(|timeout| self.clock.now() + timeout.min(self.register_timeout()));
         self.queue_register_request(request, Caller { kind, waits_until, sender });
-        self.submit_queued_register_requests(out);
-        call
-    }
-
-    /// Starts a recovery. It bypasses the queue, whose requests may be waiting for this recovery.
-    pub(crate) fn start_register_recovery(&mut self, source: Recovery, out: &mut Outbox) -> RegisterCall {
-        let (sender, call) = RegisterCall::channel();
-        let caller = Caller { kind: CallKind::Write, waits_until: None, sender };
-        self.submit_register_command(Command::RecoverRegisters(source), caller, out);
         self.submit_queued_register_requests(out);
         call
     }

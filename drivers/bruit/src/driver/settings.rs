@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bruit_core::{Boot, Config, Layers, Node, NodeId, Slot, Time, broadcast::PersistSeen};
@@ -18,7 +18,7 @@ use crate::subscriptions::notices::Notices;
 
 /// Everything that a driver needs to start a node, except a socket.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub(crate) struct Settings {
     /// The member's id, unique in the cluster.
     pub id: NodeId,
     /// The member's human-readable name.
@@ -33,8 +33,11 @@ pub struct Settings {
     pub tags: BTreeMap<String, String>,
     /// The settings that all members share.
     pub config: Config,
-    /// The directory that persists state across restarts. Without one, nothing is persisted. With one,
-    /// `election.durable` is enabled.
+    /// The layers that the node runs.
+    pub layers: Layers,
+    /// Overrides `election.durable`, which a state directory otherwise enables.
+    pub durable_tokens: Option<bool>,
+    /// The directory that persists state across restarts. Without one, nothing is persisted.
     pub state_dir: Option<PathBuf>,
     /// The settings of the journal, which records every event. If `None`, no event is recorded.
     pub journal: Option<JournalSettings>,
@@ -45,7 +48,7 @@ pub struct Settings {
 impl Settings {
     /// Creates the settings for a node. The id is derived from the name, and all optional features are off.
     #[must_use]
-    pub fn new(name: impl Into<String>, addr: SocketAddr, config: Config) -> Self {
+    pub(crate) fn new(name: impl Into<String>, addr: SocketAddr, config: Config) -> Self {
         let name = name.into();
         Self {
             id: NodeId::from_name(&name),
@@ -55,6 +58,8 @@ impl Settings {
             meta: Vec::new(),
             tags: BTreeMap::new(),
             config,
+            layers: Layers::ALL,
+            durable_tokens: None,
             state_dir: None,
             journal: None,
             notices_max: None,
@@ -70,33 +75,12 @@ impl Settings {
     /// # Errors
     ///
     /// Fails if a setting is out of range, a directory is unusable, or no random bytes are available.
-    pub fn start(self) -> Result<Started, StartError> {
-        self.start_in(None)
-    }
+    pub(crate) fn start(mut self, runtime: Option<Arc<dyn Runtime>>) -> Result<Started, StartError> {
+        // A voter that has a disk persists its votes, so that fencing tokens do not depend on wall clocks.
+        let election = &mut self.config.election;
+        election.durable = self.durable_tokens.unwrap_or(election.durable || self.state_dir.is_some());
 
-    /// Like [`start`](Self::start), but in a custom runtime if one is given.
-    ///
-    /// # Errors
-    ///
-    /// See [`start`](Self::start).
-    pub fn start_in(mut self, runtime: Option<Arc<dyn Runtime>>) -> Result<Started, StartError> {
-        Self::apply_state_dir(&mut self.config, self.state_dir.as_deref());
-        self.start_with_layers(Layers::ALL, runtime)
-    }
-
-    /// Enables the settings that follow from a state directory: a voter that has a disk persists its votes,
-    /// so that fencing tokens do not depend on wall clocks.
-    #[doc(hidden)]
-    pub const fn apply_state_dir(config: &mut Config, state_dir: Option<&Path>) {
-        config.election.durable |= state_dir.is_some();
-    }
-
-    /// Starts a node that runs these layers. A state directory does not enable `election.durable`.
-    pub(crate) fn start_with_layers(
-        mut self,
-        layers: Layers,
-        runtime: Option<Arc<dyn Runtime>>,
-    ) -> Result<Started, StartError> {
+        let layers = self.layers;
         let notices_max = self.notices_max;
         let environment = Environment(runtime);
         self.config.validate()?;
@@ -198,7 +182,7 @@ fn write_epoch(state: &mut StateDir, epoch: u64, may_start: bool) -> Result<Opti
 
 /// The parts of a node that is ready for its first event.
 #[derive(Debug)]
-pub struct Started {
+pub(crate) struct Started {
     /// The node with its driver.
     pub driver: Driver,
     /// The first subscription to the node's notices.
@@ -223,8 +207,9 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let mut epochs = Vec::new();
         for _ in 0..3 {
-            let started =
-                Settings { state_dir: Some(dir.path().to_owned()), ..settings() }.start().expect("starts");
+            let started = Settings { state_dir: Some(dir.path().to_owned()), ..settings() }
+                .start(None)
+                .expect("starts");
             epochs.push(started.driver.node().incarnation().epoch);
             let state = started.state.expect("open");
             let restored = state.restore().expect("readable");
@@ -239,9 +224,9 @@ mod tests {
         for persist in [PersistSeen::Every(Duration::from_secs(1)), PersistSeen::BeforeDelivery] {
             let mut persistent = settings();
             persistent.config.broadcast.persist_seen = persist;
-            assert!(matches!(persistent.clone().start(), Err(StartError::NoStateDir)));
+            assert!(matches!(persistent.clone().start(None), Err(StartError::NoStateDir)));
             persistent.state_dir = Some(dir.path().to_owned());
-            persistent.start().expect("starts");
+            persistent.start(None).expect("starts");
         }
     }
 
@@ -251,7 +236,7 @@ mod tests {
         let path = dir.path().join("state");
         let mut invalid = Settings { state_dir: Some(path.clone()), ..settings() };
         invalid.config.mtu = 9;
-        let error = invalid.start().expect_err("refused").to_string();
+        let error = invalid.start(None).expect_err("refused").to_string();
         assert!(error.contains("mtu is 9") && error.contains("1200"), "{error}");
         assert!(!path.exists());
     }
@@ -266,13 +251,13 @@ mod tests {
             std::fs::copy(file.path(), dir.path().join(file.file_name())).expect("copied");
         }
 
-        let mut started = persistent.clone().start().expect("starts");
+        let mut started = persistent.clone().start(None).expect("starts");
         assert_eq!(started.notices.try_recv(), None);
         assert!(started.driver.node().quorum().roster().is_some());
         drop(started);
 
         let other_cluster = Settings { config: Config::local("prod"), ..persistent };
-        let mut started = other_cluster.start().expect("starts");
+        let mut started = other_cluster.start(None).expect("starts");
         let notice = started.notices.try_recv();
         assert!(
             matches!(notice, Some(DriverNotice::Trouble(Trouble::LeftAside { keys: 21, .. }))),
@@ -287,7 +272,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let journal = Some(JournalSettings::new(dir.path().join(".")));
         let shared = Settings { state_dir: Some(dir.path().to_owned()), journal, ..settings() };
-        let error = shared.start().expect_err("refused").to_string();
+        let error = shared.start(None).expect_err("refused").to_string();
         assert!(error.contains("state directory") && !error.contains("process"), "{error}");
     }
 
@@ -300,10 +285,10 @@ mod tests {
             journal: Some(JournalSettings::new(&journal)),
             ..settings()
         };
-        drop(one.start().expect("starts"));
+        drop(one.start(None).expect("starts"));
 
         let two = Settings { name: "two".to_owned(), id: NodeId::from_name("two"), ..settings() };
-        let start = |dir| Settings { journal: Some(JournalSettings::new(dir)), ..two.clone() }.start();
+        let start = |dir| Settings { journal: Some(JournalSettings::new(dir)), ..two.clone() }.start(None);
         let error = start(&state).expect_err("refused").to_string();
         assert!(error.ends_with("is a state directory: use a separate directory for the journal"), "{error}");
         assert!(!state.join("journal-000001.bruit").exists());
@@ -316,11 +301,11 @@ mod tests {
     fn journal_directory_is_rejected_as_state_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         let journal = Some(JournalSettings::new(dir.path()));
-        drop(Settings { journal, ..settings() }.start().expect("starts"));
+        drop(Settings { journal, ..settings() }.start(None).expect("starts"));
         let before = std::fs::read_dir(dir.path()).expect("listed").count();
 
         let persistent = Settings { state_dir: Some(dir.path().to_owned()), ..settings() };
-        let error = persistent.start().expect_err("refused").to_string();
+        let error = persistent.start(None).expect_err("refused").to_string();
         assert!(
             error.contains("contains a journal") && error.contains("a separate state directory"),
             "{error}"
@@ -335,14 +320,14 @@ mod tests {
         let persistent = Settings { state_dir: Some(dir.path().to_owned()), ..settings() };
         let obstacle = dir.path().join("epoch.new");
         std::fs::create_dir(&obstacle).expect("created");
-        assert!(matches!(persistent.clone().start(), Err(StartError::State(StateError::Io { .. }))));
+        assert!(matches!(persistent.clone().start(None), Err(StartError::State(StateError::Io { .. }))));
 
         std::fs::remove_dir(&obstacle).expect("removed");
-        drop(persistent.clone().start().expect("starts"));
+        drop(persistent.clone().start(None).expect("starts"));
         std::fs::create_dir(&obstacle).expect("created");
         std::thread::sleep(Duration::from_millis(20));
 
-        let mut started = persistent.start().expect("starts");
+        let mut started = persistent.start(None).expect("starts");
         let notice = started.notices.try_recv();
         let Some(DriverNotice::Trouble(Trouble::Store { error })) = notice else { panic!("{notice:?}") };
         assert!(error.contains("epoch.slot"), "{error}");

@@ -20,7 +20,7 @@ pub(super) enum Lookup {
 
 impl Driver {
     /// Sets the initial voters. All members must use the same list. Has no effect if a roster exists.
-    pub fn name_voters(&mut self, names: Vec<String>) {
+    pub(crate) fn name_voters(&mut self, names: Vec<String>) {
         self.monitoring.voters.clone_from(&names);
         let command = Command::NameVoters(Voters::new(names));
         if let Some(Err(rejected)) = self.step(Event::Command(command), &mut Outbox::new()) {
@@ -40,16 +40,11 @@ impl Driver {
 
     /// Records that DNS names or the peers file are being resolved for the first time. A node that joins
     /// waits for [`peers_are_found`](Self::peers_are_found). See [`Discovery`].
-    pub const fn look_for_peers(&mut self) {
+    pub(crate) const fn look_for_peers(&mut self) {
         self.lookup = Lookup::Unreported;
     }
 
-    /// Records that the first lookup has completed.
-    pub fn peers_are_found(&mut self, out: &mut Outbox) {
-        self.end_first_lookup(true, out);
-    }
-
-    /// Like [`peers_are_found`](Self::peers_are_found), but a source may have failed to answer.
+    /// Records that the first lookup has completed. A source may have failed to answer.
     pub(crate) fn end_first_lookup(&mut self, have_answered: bool, out: &mut Outbox) {
         self.lookup = Lookup::Idle;
         self.set_answered(have_answered, out);
@@ -57,19 +52,19 @@ impl Driver {
 
     /// Sets whether all peer sources have produced a result. Until they have, the node cannot know whether it
     /// is the first member.
-    pub fn set_answered(&mut self, have_answered: bool, out: &mut Outbox) {
+    pub(crate) fn set_answered(&mut self, have_answered: bool, out: &mut Outbox) {
         if self.lookup == Lookup::Idle {
             self.report(if have_answered { Discovery::Complete } else { Discovery::Failed }, out);
         }
     }
 
     /// Replaces the node's peers, immediately or when the node starts.
-    pub fn set_peers(&mut self, peers: Vec<SocketAddr>, out: &mut Outbox) {
+    pub(crate) fn set_peers(&mut self, peers: Vec<SocketAddr>, out: &mut Outbox) {
         self.report(Discovery::Found(peers), out);
     }
 
     /// Sets the node's encryption keys.
-    pub fn set_keyring(&mut self, keyring: Keyring, out: &mut Outbox) {
+    pub(crate) fn set_keyring(&mut self, keyring: Keyring, out: &mut Outbox) {
         self.monitoring.warnings.end(WarningId::KeyFileUnusable);
         // The error can be ignored, because only a stopped node rejects a keyring.
         drop(self.step(Event::Command(Command::SetKeyring(keyring)), out));

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::shards::{self, ShardChange, ShardSet};
-use bruit_core::{Command, Event, Outbox, Phase, Rejected};
+use bruit_core::{Command, Event, Outbox, Rejected};
 
 use super::Driver;
 
@@ -182,22 +182,6 @@ impl Driver {
             // The error can be ignored, because only a stopped node rejects a release.
             let _ = self.run_shard_command(release, out);
         }
-    }
-
-    /// Sets the weight of all open shard sets to 0, which [`Command::Leave`] does too. Returns whether the
-    /// caller should wait for [`are_shards_drained`](Self::are_shards_drained).
-    pub fn drain_shards(&mut self, out: &mut Outbox) -> bool {
-        let weighted = self.node.open_shards().map(shards::View::options).filter(|set| set.weight > 0);
-        let commands: Vec<_> = weighted.map(|set| Command::OpenShards(set.clone().weight(0))).collect();
-        self.node.phase() == Phase::Running
-            && commands.into_iter().all(|command| self.run_shard_command(command, out).is_ok())
-            && !self.are_shards_drained()
-    }
-
-    /// Returns whether this member can leave without causing a gap in any shard set.
-    #[must_use]
-    pub fn are_shards_drained(&self) -> bool {
-        self.node.open_shards().all(shards::View::is_drained)
     }
 
     pub(crate) fn run_shard_command(&mut self, command: Command, out: &mut Outbox) -> Result<(), Rejected> {

@@ -62,8 +62,7 @@ impl Standbys {
 impl Driver {
     /// Returns each lock of a schedule whose record this member has not read, with the time for which this
     /// member has held it, or has seen that nobody did.
-    #[doc(hidden)]
-    pub fn uncontested_standbys(&self) -> impl Iterator<Item = (&str, Duration)> {
+    pub(crate) fn uncontested_standbys(&self) -> impl Iterator<Item = (&str, Duration)> {
         let is_up = self.node.quorum().quorum_state() == QuorumState::Up;
         self.standbys.requests.iter().filter_map(move |(name, since)| {
             let since = since.filter(|_| is_up)?.max(self.standbys.disturbed_at);

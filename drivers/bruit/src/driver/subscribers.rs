@@ -49,27 +49,19 @@ impl Driver {
     }
 
     /// Subscribes to all future notices, with a separate queue.
-    pub fn notices(&mut self) -> Notices {
+    pub(crate) fn notices(&mut self) -> Notices {
         self.add_reader(|_| true)
     }
 
     /// Subscribes to future broadcasts on a topic, with a separate queue.
-    pub fn messages(&mut self, topic: String) -> Messages {
+    pub(crate) fn messages(&mut self, topic: String) -> Messages {
         let is_of_topic = move |notice: &DriverNotice| matches!(notice.node(), Some(Notice::Delivered { topic: actual, .. }) if *actual == topic);
         Messages::new(self.add_reader(is_of_topic))
     }
 
-    /// Subscribes to future responses and completions of this node's queries, with a separate queue.
-    pub fn responses(&mut self) -> Notices {
-        let is_response = |notice: &DriverNotice| {
-            matches!(notice.node(), Some(Notice::Response { .. } | Notice::QueryEnded { .. }))
-        };
-        self.add_reader(is_response)
-    }
-
     /// Returns the version of the current view: the number of member changes so far.
     #[must_use]
-    pub const fn view_version(&self) -> u64 {
+    pub(crate) const fn view_version(&self) -> u64 {
         self.subscribers.view_version
     }
 
@@ -78,7 +70,7 @@ impl Driver {
     }
 
     /// Returns the current view. It is built on demand, once per version.
-    pub fn view(&mut self) -> Arc<View> {
+    pub(crate) fn view(&mut self) -> Arc<View> {
         let cached =
             self.subscribers.view.as_ref().filter(|view| view.version() == self.subscribers.view_version);
         let view =
@@ -88,26 +80,25 @@ impl Driver {
     }
 
     /// Returns the current view, unless its version is `seen`.
-    pub fn view_after(&mut self, seen: Option<u64>) -> Option<Arc<View>> {
+    pub(crate) fn view_after(&mut self, seen: Option<u64>) -> Option<Arc<View>> {
         (seen != Some(self.subscribers.view_version)).then(|| self.view())
     }
 
     /// Returns the number of notices emitted so far. A caller that waits for a condition on the node should
     /// check it again whenever this number increases.
     #[must_use]
-    pub const fn notices_sent(&self) -> u64 {
+    pub(crate) const fn notices_sent(&self) -> u64 {
         self.subscribers.notices_sent
     }
 
     /// Counts notices that a further queue behind a reader has dropped.
-    #[doc(hidden)]
-    pub const fn count_missed_notices(&mut self, count: u64) {
+    pub(crate) const fn count_missed_notices(&mut self, count: u64) {
         self.subscribers.notices_missed += count;
     }
 
     /// Returns the number of notices dropped because of slow readers, summed over all readers.
     #[must_use]
-    pub const fn notices_missed(&self) -> u64 {
+    pub(crate) const fn notices_missed(&self) -> u64 {
         self.subscribers.notices_missed
     }
 }

@@ -5,7 +5,6 @@ use std::net::IpAddr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bruit_core::quorum::{Roster, RosterChange};
-use bruit_core::shards::ShardSet;
 use bruit_core::{Config, ElectionMode};
 
 use super::*;
@@ -58,7 +57,7 @@ fn run_until(driver: &mut Driver, condition: impl Fn(&Driver) -> bool) {
 fn sole_voter() -> Driver {
     let mut settings = settings();
     settings.config.election.mode = ElectionMode::Lease;
-    let mut driver = settings.start_in(Some(Arc::new(ManualClock))).expect("starts").driver;
+    let mut driver = settings.start(Some(Arc::new(ManualClock))).expect("starts").driver;
 
     command(&mut driver, Command::Join { seeds: vec![] });
     command(&mut driver, Command::ChangeRoster(RosterChange::Replace(Roster::of_voters(["one"]))));
@@ -72,7 +71,7 @@ fn settings() -> Settings {
 
 #[test]
 fn a_stopped_driver_rejects_commands() {
-    let Started { mut driver, mut notices, .. } = settings().start().expect("starts");
+    let Started { mut driver, mut notices, .. } = settings().start(None).expect("starts");
     let mut out = Outbox::new();
     drop(driver.stop());
 
@@ -86,7 +85,8 @@ fn a_stopped_driver_rejects_commands() {
 #[test]
 fn local_users_hold_a_lock_in_turn_with_increasing_tokens() {
     let mut driver = sole_voter();
-    let [first, second] = [(); 2].map(|()| driver.begin_lock("job", &mut Outbox::new()).expect("accepted"));
+    let ttl = driver.node().config().election.lock_ttl();
+    let [first, second] = [(); 2].map(|()| driver.begin_lock_for("job", ttl, &mut Outbox::new()).expect("accepted"));
 
     run_until(&mut driver, |driver| driver.lock_token("job", first).is_some());
     let token = driver.lock_token("job", first);
@@ -96,21 +96,4 @@ fn local_users_hold_a_lock_in_turn_with_increasing_tokens() {
     driver.flush_unlocks(&mut Outbox::new());
     run_until(&mut driver, |driver| driver.lock_token("job", second) > token);
     assert_eq!(driver.lock_token("job", first), None);
-}
-
-#[test]
-fn draining_waits_until_the_application_has_released_its_shard() {
-    let mut driver = sole_voter();
-    assert!(!driver.drain_shards(&mut Outbox::new()), "no set is open");
-
-    let owned = |driver: &Driver| driver.node().shards("set")?.token(0, driver.clock().now());
-    command(&mut driver, Command::OpenShards(ShardSet::new("set", 1)));
-    run_until(&mut driver, |driver| owned(driver).is_some());
-    let token = owned(&driver).expect("owned");
-
-    assert!(driver.drain_shards(&mut Outbox::new()));
-    assert!(driver.node().open_shards().all(|set| set.options().weight == 0));
-
-    command(&mut driver, Command::ReleaseShard { set: "set".to_owned(), shard: 0, token });
-    run_until(&mut driver, Driver::are_shards_drained);
 }

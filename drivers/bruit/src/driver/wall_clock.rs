@@ -125,7 +125,7 @@ mod tests {
     fn a_kv_write_uses_the_new_time_after_the_wall_clock_jumps() {
         let host = Arc::new(Host(Mutex::new(YEAR * 51)));
         let addr = "127.0.0.1:7000".parse().expect("an address");
-        let started = Settings::new("one", addr, Config::local("test")).start_in(Some(host.clone()));
+        let started = Settings::new("one", addr, Config::local("test")).start(Some(host.clone()));
         let Started { mut driver, mut notices, .. } = started.expect("the node starts");
 
         let second = Duration::from_secs(1);

@@ -47,7 +47,6 @@ impl<W: WakeUp> AdminClient<W> {
     }
 
     /// Blocks until a request has ended. `observe` regularly gets what it waits for, and can cancel it.
-    #[doc(hidden)]
     pub(crate) fn run_observed(
         &self,
         request: AdminRequest,

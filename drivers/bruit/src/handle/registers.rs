@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bruit_core::Backoff;
 use bruit_core::Time;
-use bruit_core::registers::{Fence, Recovery, RegisterError as ErrorKind, RegisterRequest, RegisterState};
+use bruit_core::registers::{Fence, RegisterError as ErrorKind, RegisterRequest, RegisterState};
 use bruit_core::text::quoted;
 
 use crate::error::register::{RegisterCall, RegisterError, RegisterResult};
@@ -84,11 +84,6 @@ impl<W: WakeUp> RegisterClient<W> {
             }
         };
         self.shared.change(|driver, out| driver.start_register_request_within(request, self.timeout, out))
-    }
-
-    /// Starts a recovery.
-    pub(crate) fn start_recovery(&self, source: Recovery) -> RegisterCall {
-        self.shared.change(|driver, out| driver.start_register_recovery(source, out))
     }
 
     /// Starts a read that tests whether the registers serve. Returns `None` if they are not in use, because

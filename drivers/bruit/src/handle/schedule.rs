@@ -4,7 +4,7 @@ use crate::handle::shared::{Shared, WakeUp};
 
 impl<W: WakeUp> Shared<W> {
     /// Logs a warning about a schedule.
-    pub fn warn_of_schedule(&self, text: &str) {
+    pub(crate) fn warn_of_schedule(&self, text: &str) {
         let node = self.lock().monitoring.name.clone();
         tracing::warn!(target: "bruit::tasks", node, event = "schedule-warning", "schedule-warning: {text}");
     }

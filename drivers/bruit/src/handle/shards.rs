@@ -143,13 +143,6 @@ impl<W: WakeUp> ShardsUse<W> {
         })
     }
 
-    /// Starts a request to the owner of a key.
-    pub(crate) fn start_request(&self, key: &[u8], payload: &[u8], within: Duration) -> RequestCall {
-        let (call, cancellation) = self.start_cancellable_request(key, payload, within);
-        cancellation.disarm();
-        call
-    }
-
     /// Starts a request like [`start_request`](Self::start_request), for a caller that may be dropped.
     pub(crate) fn start_cancellable_request(
         &self,

@@ -30,7 +30,7 @@ use crate::base::waiters::{DeferredWakes, Topic, Waiter, Waiters};
 use crate::discovery::sources::Sources;
 use crate::disk::keyring::KeyWatch;
 use crate::disk::state::StateError;
-use crate::driver::{Driver, SendAnew};
+use crate::driver::{Driver, NewPortDatagram};
 use crate::handle::stats::DriverStats;
 use crate::monitoring::metrics::{Metric, Metrics};
 use crate::socket::gso::GsoBatch;
@@ -43,7 +43,7 @@ use crate::subscriptions::responses::Responses;
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The runtime-specific way to wake a driver's event loop. No method may block.
-pub trait WakeUp: fmt::Debug + Send + Sync + 'static {
+pub(crate) trait WakeUp: fmt::Debug + Send + Sync + 'static {
     /// Interrupts the loop's current wait, or its next wait if it is running.
     fn wake_loop(&self);
 
@@ -58,7 +58,7 @@ pub trait WakeUp: fmt::Debug + Send + Sync + 'static {
 }
 
 /// The state that the handles and the loop share.
-pub struct Shared<W> {
+pub(crate) struct Shared<W> {
     /// A weak reference to `self`, for threads that must not keep the node alive.
     weak: Weak<Self>,
     driver: Mutex<Driver>,
@@ -142,7 +142,7 @@ impl<W: WakeUp> Shared<W> {
     ///
     /// # Panics
     /// Panics inside a call of [`read`](Self::read), which would otherwise deadlock.
-    pub fn lock(&self) -> MutexGuard<'_, Driver> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Driver> {
         match self.driver.try_lock() {
             Ok(driver) => driver,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
@@ -159,12 +159,12 @@ impl<W: WakeUp> Shared<W> {
     }
 
     /// Returns the driver's [`WakeUp`] implementation.
-    pub const fn wake_up(&self) -> &W {
+    pub(crate) const fn wake_up(&self) -> &W {
         &self.wake_up
     }
 
     /// Creates a waiter for changes of this topic.
-    pub fn waiter(&self, topic: Topic) -> Waiter {
+    pub(crate) fn waiter(&self, topic: Topic) -> Waiter {
         self.waiters.add(topic)
     }
 
@@ -183,12 +183,12 @@ impl<W: WakeUp> Shared<W> {
     }
 
     /// Returns the address that the socket is bound to.
-    pub const fn local_addr(&self) -> SocketAddr {
+    pub(crate) const fn local_addr(&self) -> SocketAddr {
         self.socket.local()
     }
 
     /// Returns the node's clock.
-    pub const fn clock(&self) -> Clock {
+    pub(crate) const fn clock(&self) -> Clock {
         self.clock
     }
 
@@ -196,7 +196,7 @@ impl<W: WakeUp> Shared<W> {
     ///
     /// # Panics
     /// Panics if `read` locks the driver or panics.
-    pub fn read<R>(&self, read: impl FnOnce(&Node) -> R) -> R {
+    pub(crate) fn read<R>(&self, read: impl FnOnce(&Node) -> R) -> R {
         /// Clears the record of which thread is inside `read`, even after a panic. The guard must be dropped
         /// before the driver is unlocked.
         struct ReadGuard<'a>(&'a Mutex<Option<ThreadId>>);
@@ -216,7 +216,7 @@ impl<W: WakeUp> Shared<W> {
     ///
     /// # Errors
     /// The node rejects the command, or has stopped.
-    pub fn command(&self, command: Command) -> Result<Answer, Rejected> {
+    pub(crate) fn command(&self, command: Command) -> Result<Answer, Rejected> {
         self.command_then(command, |_, _| {})
     }
 
@@ -237,7 +237,7 @@ impl<W: WakeUp> Shared<W> {
     ///
     /// # Errors
     /// The node rejects the query, or has stopped.
-    pub fn start_query(&self, command: Command) -> Result<Responses, Rejected> {
+    pub(crate) fn start_query(&self, command: Command) -> Result<Responses, Rejected> {
         self.change(|driver, out| driver.start_query(command, out))
     }
 
@@ -245,7 +245,7 @@ impl<W: WakeUp> Shared<W> {
     ///
     /// # Errors
     /// The node rejects the ping, or has stopped.
-    pub fn start_ping(&self, id: NodeId, addr: SocketAddr) -> Result<PingId, Rejected> {
+    pub(crate) fn start_ping(&self, id: NodeId, addr: SocketAddr) -> Result<PingId, Rejected> {
         let answer = self.command_then(Command::Ping { id, addr }, |driver, answer| {
             if let Answer::Pinging(ping) = answer {
                 driver.await_ping(*ping);
@@ -276,7 +276,7 @@ impl<W: WakeUp> Shared<W> {
         wakes: Option<DeferredWakes<'_>>,
         out: &mut Outbox,
     ) {
-        let new_port_sends = driver.take_sends_anew();
+        let new_port_sends = driver.take_new_port_datagrams();
         let events = driver.take_log();
         let batched = driver.take_batch_receivers();
         let has_changed = std::mem::take(&mut driver.has_changed);
@@ -406,7 +406,7 @@ impl<W: WakeUp> Shared<W> {
     }
 
     /// Sends the datagrams that need a fresh source port. Usually there are none.
-    fn send_from_new_port(&self, socket: &NodeSocket, sends: &[SendAnew]) {
+    fn send_from_new_port(&self, socket: &NodeSocket, sends: &[NewPortDatagram]) {
         if sends.is_empty() {
             return;
         }
@@ -462,18 +462,18 @@ impl<W: WakeUp> Shared<W> {
     }
 
     /// Counts an I/O error that occurred while receiving or polling.
-    pub fn count_receive_error(&self) {
+    pub(crate) fn count_receive_error(&self) {
         self.receive_errors.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts and logs the error with which waiting for a datagram has failed. The loop must then exit.
-    pub fn on_socket_failure(&self, error: &io::Error) {
+    pub(crate) fn on_socket_failure(&self, error: &io::Error) {
         self.count_receive_error();
         self.report_trouble(Trouble::Socket { error: error.to_string() });
     }
 
     /// Returns the driver's counters.
-    pub fn stats(&self) -> DriverStats {
+    pub(crate) fn stats(&self) -> DriverStats {
         DriverStats {
             send_errors: self.send_errors.load(Ordering::Relaxed),
             receive_errors: self.receive_errors.load(Ordering::Relaxed),
@@ -482,7 +482,7 @@ impl<W: WakeUp> Shared<W> {
     }
 
     /// Returns the metrics of the node and of the driver.
-    pub fn metrics(&self) -> Metrics {
+    pub(crate) fn metrics(&self) -> Metrics {
         let stats = self.stats();
         let mut metrics = self.lock().metrics();
         metrics.counters.extend(stats.iter().map(|(name, value, help)| Metric::new(name, value, help)));
@@ -541,7 +541,7 @@ impl<W: WakeUp> Shared<W> {
 
     /// Sets the callback for datagrams that contain a message of one of these kinds. No kinds disables
     /// tracing.
-    pub fn set_trace(
+    pub(crate) fn set_trace(
         &self,
         kinds: impl IntoIterator<Item = Kind>,
         show: impl Fn(&Traced<'_>) + Send + Sync + 'static,

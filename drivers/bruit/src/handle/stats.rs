@@ -61,7 +61,7 @@ pub struct Status {
 impl Status {
     /// Returns the current status. Takes time linear in the number of members.
     #[must_use]
-    pub fn of(driver: &Driver) -> Self {
+    pub(crate) fn of(driver: &Driver) -> Self {
         let node = driver.node();
         Self {
             phase: node.phase(),

@@ -188,7 +188,7 @@ impl<W: WakeUp> Turn<W> {
 
         self.next_warning = now + WARNING_INTERVAL;
         let cause = if self.shared.wake_up().shares_runtime() {
-            "a task probably blocks the Tokio runtime; use `Builder::dedicated_thread` or `spawn_blocking`"
+            "a task probably blocks the Tokio runtime; use `spawn_blocking`, or remove `Builder::shared_runtime`"
         } else {
             "the process was probably paused or short of CPU time"
         };

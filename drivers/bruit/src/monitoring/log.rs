@@ -38,7 +38,6 @@ mod kind;
 mod text;
 
 pub use kind::{Area, Kind, change_name};
-#[doc(hidden)]
 pub use text::{Known, REMOVED, Words, left, reached_all, timed_out};
 
 /// The capacity of the event queue. If a driver does not drain the queue, further events are dropped.
@@ -105,7 +104,6 @@ impl LogQueue {
 
 /// Returns whether a notice warns of a loss that a state directory prevents. KV keys that no other member has
 /// received are restored at the next start, and a failed write has its own warning.
-#[doc(hidden)]
 #[must_use]
 pub fn is_covered_by_state_dir(notice: &DriverNotice, config: &Config) -> bool {
     matches!(notice.node(), Some(Notice::KvNotHandedOver { .. })) && !config.store.persist_after.is_zero()

@@ -68,7 +68,6 @@ impl RunRequest {
 }
 
 /// The content of a request's register.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PendingRequest {

@@ -21,7 +21,7 @@ use crate::options::{
     TEXT_VARIABLE,
 };
 use crate::platform::runtime::Runtime;
-use crate::setup::NodeSetup;
+use crate::setup::Setup;
 use crate::setup::env_choices::EnvChoices;
 use crate::socket::membership::Interface;
 use crate::socket::multicast::Multicast;
@@ -48,34 +48,17 @@ pub(crate) fn start_result(driver: &Driver) -> Result<(), StartError> {
     }
 }
 
-/// The settings that the environment gives a builder.
-#[derive(Debug)]
-#[non_exhaustive]
-pub(crate) struct EnvSetup {
-    /// The settings of the node.
-    pub setup: NodeSetup,
-    /// The encryption keys.
-    pub keys: Option<Keys>,
-    /// The names of the first voters.
-    pub voters: Option<Vec<String>>,
-    /// Whether the cluster is new by construction.
-    pub new_cluster: Option<bool>,
-    /// Whether datagrams may be sent in batches.
-    pub gso: Option<bool>,
-}
-
-impl EnvSetup {
-    /// Works like [`read`](Self::read), for a node that runs only these layers.
-    ///
-    /// # Errors
-    /// A variable or a default cannot be honoured.
-    pub(crate) fn read_for(
+impl Setup {
+    /// Reads the variables of this process, or those of the simulated host if `runtime` is a simulator.
+    pub(crate) fn from_env(
         layers: Layers,
         defaults: BTreeMap<String, String>,
         runtime: Option<&dyn Runtime>,
     ) -> Result<Self, StartError> {
         if let Some(simulator) = runtime.and_then(Runtime::as_bruit_simulator) {
-            return Self::of(layers, defaults, &|name| simulator.variable(name).map(OsString::from));
+            return Self::from_variables(layers, defaults, &|name| {
+                simulator.variable(name).map(OsString::from)
+            });
         }
 
         let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -83,14 +66,14 @@ impl EnvSetup {
             tracing::warn!(target: "bruit::driver", "the environment variable {name} has no effect: it matches no option");
         }
 
-        let env = Self::of(layers, defaults, &|name| std::env::var_os(name))?;
-        for warning in &env.setup.env.spelling.warnings {
+        let setup = Self::from_variables(layers, defaults, &|name| std::env::var_os(name))?;
+        for warning in &setup.env.spelling.warnings {
             tracing::warn!(target: "bruit::driver", "{warning}");
         }
-        Ok(env)
+        Ok(setup)
     }
 
-    fn of(
+    fn from_variables(
         layers: Layers,
         defaults: BTreeMap<String, String>,
         lookup: Lookup<'_>,
@@ -121,27 +104,20 @@ impl EnvSetup {
 
         let voters = variables.parse("BRUIT_VOTERS", options::voters)?.filter(|names| !names.is_empty());
         let can_vote = layers.has_coordination();
-        let voters = if is_dev && can_vote { Some(vec![setup.settings.name.clone()]) } else { voters };
-        read_election(&variables, voters.is_some() && can_vote, &mut setup.settings.config)?;
+        setup.voters = if is_dev && can_vote { Some(vec![setup.settings.name.clone()]) } else { voters };
+        read_election(&variables, setup.voters.is_some() && can_vote, &mut setup.settings.config)?;
 
-        let gso = Some(!variables.switch("BRUIT_NO_GSO")?);
-        Ok(Self { setup, keys: variables.keys()?, voters, new_cluster: Some(is_dev), gso })
-    }
-}
-
-impl NodeSetup {
-    /// Records the flaws in the options that the caller has read itself.
-    #[doc(hidden)]
-    pub fn set_spelling(&mut self, spelling: Spelling) {
-        self.env.spelling = spelling;
+        setup.has_gso = !variables.switch("BRUIT_NO_GSO")?;
+        setup.is_new_cluster = is_dev;
+        setup.keys = variables.keys()?;
+        Ok(setup)
     }
 
     /// Checks that `connect` does not start a new cluster with a flawed list of voters.
     ///
     /// # Errors
     /// The list is flawed, and the member has neither a stored roster nor a way to find other members.
-    #[doc(hidden)]
-    pub fn check_voters(&self, voters: Option<&[String]>) -> Result<(), StartError> {
+    pub(crate) fn check_voters(&self) -> Result<(), StartError> {
         if !self.contacts().is_empty() || self.peers_file.is_some() {
             return Ok(());
         }
@@ -150,7 +126,7 @@ impl NodeSetup {
         let state = self.settings.state_dir.as_deref();
         self.env
             .spelling
-            .check_lone_start(voters.unwrap_or_default(), cluster, state)
+            .check_lone_start(self.voters.as_deref().unwrap_or_default(), cluster, state)
             .map_err(StartError::Variable)
     }
 
@@ -332,7 +308,7 @@ fn identity(
     variables: &Variables<'_>,
     config: Config,
     is_dev: bool,
-) -> Result<NodeSetup, StartError> {
+) -> Result<Setup, StartError> {
     let mut bind = variables.trimmed("BRUIT_BIND")?.unwrap_or_default();
     if is_dev {
         let reason = "BRUIT_DEV needs a loopback address with a port, such as 127.0.0.1:7946";
@@ -347,7 +323,7 @@ fn identity(
         ..EnvChoices::default()
     };
 
-    let mut setup = NodeSetup { bind, env, ..NodeSetup::new(layers, name.unwrap_or_default(), config) };
+    let mut setup = Setup { bind, env, ..Setup::new(layers, name.unwrap_or_default(), config) };
     let settings = &mut setup.settings;
     settings.id = id.map_or(settings.id, NodeId);
     settings.state_dir = variables.text("BRUIT_STATE")?.map(PathBuf::from);
@@ -359,7 +335,7 @@ fn identity(
     Ok(setup)
 }
 
-fn read_network(variables: &Variables<'_>, setup: &mut NodeSetup) -> Result<(), StartError> {
+fn read_network(variables: &Variables<'_>, setup: &mut Setup) -> Result<(), StartError> {
     let seeds = variables.parse("BRUIT_JOIN", |text| split_list(text).map(options::seed).collect())?;
     setup.seeds = seeds.unwrap_or_default();
     setup.peers_file = variables.text("BRUIT_PEERS_FILE")?.map(PathBuf::from);
@@ -401,107 +377,16 @@ fn read_election(variables: &Variables<'_>, has_voters: bool, config: &mut Confi
     Ok(())
 }
 
-/// Defines the methods of a driver's builder that read the environment, and that override what they read.
-/// `$runtime` is the custom runtime of the current thread, and `$finish` adds the driver's own defaults.
-macro_rules! env_methods {
-    ($runtime:expr, $finish:path) => {
-        /// Creates a builder from the agent's environment variables, with the agent's defaults. Finish with
-        /// [`connect`](Self::connect).
-        ///
-        /// | Variable | Meaning | Default |
-        /// |---|---|---|
-        /// | `BRUIT_CLUSTER` | The name of the cluster | required |
-        /// | `BRUIT_JOIN` | The seeds, as `host:port`, separated by commas | none: a new cluster |
-        /// | `BRUIT_VOTERS` | The names of the voters, for locks, shards and registers | none |
-        /// | `BRUIT_NAME` | The unique name of this member | the host name and the port |
-        /// | `BRUIT_BIND` | The address to bind | port 7946 on all interfaces |
-        /// | `BRUIT_STATE` | The [state directory](Self::state_dir), which voters need | none |
-        /// | `BRUIT_PERSISTENT_VOTERS=1` | [The voters keep their state directories](Self::persistent_voters) | off |
-        /// | `BRUIT_KEYRING` | The [key file](Self::keyring) | no encryption |
-        /// | `BRUIT_DEV=1` | Runs a temporary cluster of one member, on loopback | off |
-        ///
-        /// The other options of a member work too, such as `BRUIT_PRESET`, `BRUIT_TRANSPORT`, `BRUIT_TAG` and
-        /// `BRUIT_KEYRING_TEXT`. The builder's setters override the variables. In a test with
-        /// `bruit_test::tokio::check`, the simulated host supplies them.
-        ///
-        /// # Errors
-        ///
-        /// Fails if a variable is invalid, if the key file is unusable, or if only the agent supports a
-        /// variable that is set, such as `BRUIT_CONFIG` or `BRUIT_HTTP`. A path with quotes, a comment or a
-        /// control character is invalid unless it exists. Such a voter list never creates the first roster.
-        #[doc(alias = "environment")]
-        pub fn from_env() -> Result<Self, crate::error::StartError> {
-            Self::from_env_or([("", ""); 0])
-        }
-
-        /// Creates a builder like [`from_env`](Self::from_env), with default values for variables that are
-        /// unset or empty, such as `[("BRUIT_CLUSTER", "shop")]`. An empty variable for keys remains an error.
-        ///
-        /// # Errors
-        ///
-        /// Fails like `from_env`, or if a default names no variable.
-        pub fn from_env_or(
-            defaults: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
-        ) -> Result<Self, crate::error::StartError> {
-            Self::from_env_with_layers(bruit_core::Layers::ALL, defaults)
-        }
-
-        /// Creates a builder like [`from_env_or`](Self::from_env_or), for a node that runs only these
-        /// [layers](Self::with_layers). Without coordination, it ignores `BRUIT_VOTERS` unless that names it.
-        ///
-        /// # Errors
-        ///
-        /// Fails like `from_env_or`.
-        pub fn from_env_with_layers(
-            layers: bruit_core::Layers,
-            defaults: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
-        ) -> Result<Self, crate::error::StartError> {
-            let defaults = defaults.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
-            let runtime: Option<std::sync::Arc<dyn crate::platform::runtime::Runtime>> = $runtime;
-            let crate::setup::env::EnvSetup { setup, keys, voters, new_cluster, gso, .. } =
-                crate::setup::env::EnvSetup::read_for(layers, defaults, runtime.as_deref())?;
-
-            let unset = Self::with_layers(layers, "", setup.settings.config.clone());
-            Ok($finish(Self { setup, keys, voters, new_cluster, gso, ..unset }))
-        }
-
-        /// Passes the flaws that the agent has found in its options.
-        #[doc(hidden)]
-        pub fn spelling(mut self, spelling: crate::options::Spelling) -> Self {
-            self.setup.set_spelling(spelling);
-            self
-        }
-
-        /// Changes the settings, for example those of the preset that [`from_env`](Self::from_env) has chosen.
-        pub fn configure(mut self, change: impl FnOnce(&mut bruit_core::Config)) -> Self {
-            change(&mut self.setup.settings.config);
-            self
-        }
-
-        /// Sets the address that [`connect`](Self::connect) binds, as `host:port`.
-        pub fn bind(mut self, addr: impl ToString) -> Self {
-            self.setup.bind = addr.to_string();
-            self
-        }
-
-        /// Sets the seeds through which [`connect`](Self::connect) joins. See [`Bruit::join`](super::Bruit::join).
-        pub fn seeds(mut self, seeds: impl IntoIterator<Item = impl ToString>) -> Self {
-            self.setup.seeds = seeds.into_iter().map(|seed| seed.to_string()).collect();
-            self
-        }
-    };
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     type Pairs<'a> = &'a [(&'a str, &'a str)];
 
-    fn read(given: Pairs<'_>, defaults: Pairs<'_>) -> Result<EnvSetup, String> {
+    fn read(given: Pairs<'_>, defaults: Pairs<'_>) -> Result<Setup, String> {
         let lookup = |name: &str| given.iter().find(|(set, _)| *set == name).map(|(_, value)| value.into());
         let defaults = defaults.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
-        EnvSetup::of(Layers::ALL, defaults, &lookup).map_err(|error| error.to_string())
+        Setup::from_variables(Layers::ALL, defaults, &lookup).map_err(|error| error.to_string())
     }
 
     const CLUSTER: Pairs<'_> = &[("BRUIT_CLUSTER", "shop")];
@@ -511,11 +396,11 @@ mod tests {
         let given = [("BRUIT_NAME", " web "), ("BRUIT_CLUSTER", ""), ("BRUIT_VOTERS", "a, b;c")];
         let env = read(&given, &[("BRUIT_CLUSTER", "shop"), ("BRUIT_NAME", "other")]).expect("valid");
 
-        let settings = &env.setup.settings;
+        let settings = &env.settings;
         assert_eq!((settings.name.as_str(), settings.config.cluster.as_str()), ("web", "shop"));
-        assert_eq!(env.voters.expect("named"), ["a", "b", "c"]);
+        assert_eq!(env.voters.as_deref().expect("named"), ["a", "b", "c"]);
         assert_eq!(settings.config.election.mode, ElectionMode::Lease);
-        assert_eq!((env.setup.bind_address(), env.new_cluster), (None, Some(false)));
+        assert_eq!((env.bind_address(), env.is_new_cluster), (None, false));
     }
 
     #[test]
@@ -549,8 +434,8 @@ mod tests {
     fn a_flawed_voter_list_is_refused_only_if_the_member_starts_a_new_cluster() {
         let connect = |seeds| {
             let env = read(&[("BRUIT_VOTERS", "\"a,b,c\""), ("BRUIT_JOIN", seeds)], CLUSTER).expect("valid");
-            assert!(env.setup.env.spelling.warnings[0].starts_with("BRUIT_VOTERS: "));
-            env.setup.check_voters(env.voters.as_deref()).map_err(|error| error.to_string())
+            assert!(env.env.spelling.warnings[0].starts_with("BRUIT_VOTERS: "));
+            env.check_voters().map_err(|error| error.to_string())
         };
 
         assert!(connect("").expect_err("a new cluster").starts_with("BRUIT_VOTERS: "));
@@ -559,7 +444,7 @@ mod tests {
 
     #[test]
     fn the_default_name_follows_the_final_address_and_setters_keep_the_safety_options() {
-        let mut setup = read(&[("BRUIT_CONFIRM_ROSTER", "yes")], CLUSTER).expect("valid").setup;
+        let mut setup = read(&[("BRUIT_CONFIRM_ROSTER", "yes")], CLUSTER).expect("valid");
         setup.bind = ":7001".to_owned();
         setup.settings.config.election.confirm_roster = false;
         setup.apply_env_choices().expect("no conflict");
@@ -568,14 +453,14 @@ mod tests {
         assert!(settings.name.ends_with("-7001") && settings.id == NodeId::from_name(&settings.name));
         assert!(setup.settings.config.election.confirm_roster);
 
-        let mut dev = read(&[("BRUIT_DEV", "1")], &[]).expect("valid").setup;
+        let mut dev = read(&[("BRUIT_DEV", "1")], &[]).expect("valid");
         dev.settings.config.cluster = "shop".to_owned();
         assert!(dev.apply_env_choices().is_err());
     }
 
     #[test]
     fn preset_fast_shortens_the_lease_but_not_the_register_timeout() {
-        let mut setup = read(&[("BRUIT_PRESET", "fast")], CLUSTER).expect("valid").setup;
+        let mut setup = read(&[("BRUIT_PRESET", "fast")], CLUSTER).expect("valid");
         setup.apply_env_choices().expect("no conflict");
 
         assert_eq!(setup.settings.config.election.lease, Duration::from_millis(1_250));
@@ -586,7 +471,7 @@ mod tests {
     fn explicit_values_win_over_the_switch_for_persistent_voters() {
         let settings = |variables: &[(&str, &str)], change: fn(&mut Config)| {
             let defaults = [CLUSTER, &[("BRUIT_PERSISTENT_VOTERS", "1")]].concat();
-            let mut setup = read(variables, &defaults).expect("valid").setup;
+            let mut setup = read(variables, &defaults).expect("valid");
             change(&mut setup.settings.config);
             setup.apply_env_choices().expect("no conflict");
 
@@ -611,8 +496,8 @@ mod tests {
             [("BRUIT_CLUSTER", "shop"), ("BRUIT_JOIN", "db:7946"), ("BRUIT_STATE", "/var/lib/shop")];
         let env = read(&[("BRUIT_DEV", "1")], &production).expect("the defaults are replaced");
 
-        assert!(env.setup.settings.config.cluster.starts_with("dev-") && env.setup.contacts().is_empty());
-        assert_eq!((env.setup.bind.as_str(), env.setup.settings.state_dir), ("127.0.0.1:0", None));
+        assert!(env.settings.config.cluster.starts_with("dev-") && env.contacts().is_empty());
+        assert_eq!((env.bind.as_str(), env.settings.state_dir), ("127.0.0.1:0", None));
         for conflict in production.into_iter().chain([("BRUIT_BIND", "0.0.0.0:7946")]) {
             assert!(read(&[("BRUIT_DEV", "1"), conflict], &[]).is_err(), "{conflict:?}");
         }

@@ -1,104 +1,88 @@
-//! The macros that define the setters of both drivers' builders.
+//! The constructors and setters that the builders of both drivers share.
 
-/// Defines the methods `voters` and `new_cluster` of a driver's builder, which must have fields of these
-/// names.
-macro_rules! voters_method {
-    () => {
-        /// Sets the initial voters, and enables leader election with [leases](crate::settings::ElectionMode::Lease) and
-        /// locks.
-        ///
-        /// Pass the same names in the same order on all members, and do not create the first roster manually.
-        /// The [roster](crate::coordination::Roster) is the cluster's replicated list of voters. If no roster exists and a
-        /// majority of the voters is running, the first running voter in `names` creates the roster. If it
-        /// has not done so after `quorum.timeout`, another voter does.
-        ///
-        /// An existing roster takes precedence over `names`. To change the roster, use
-        /// [`change_roster`](super::Bruit::change_roster).
-        pub fn voters(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
-            if self.setup.layers.has_coordination() {
-                self.setup.settings.config.election.mode = bruit_core::ElectionMode::Lease;
-            }
-            self.voters = Some(names.into_iter().map(Into::into).collect());
-            self
-        }
-
-        /// Declares that the voters keep their [state directories](Self::state_dir), as those of etcd do. The cluster
-        /// then grants locks and shards within seconds of its first start, of a graceful stop of all voters, and of
-        /// a leader's crash. Set it on all members.
-        ///
-        /// It applies [`Config::with_persistent_voters`](crate::Config::with_persistent_voters). To
-        /// turn one of those settings off, pass `false` here, and the others to
-        /// [`configure`](Self::configure).
-        ///
-        /// **A lock can have two holders if a majority of the voters loses its directories while other members run, or
-        /// if a voter is restored from a backup with its `locks.slot`.** A member that is among its own
-        /// [`voters`](Self::voters) fails to start without a state directory.
-        ///
-        /// The first start takes about five more seconds if a named voter is missing, or with a sole voter.
-        /// Locks that are still held when all voters stop stay reserved for about four leases after the next
-        /// start, unless the stop has lasted more than five leases and no host has rebooted. A member that
-        /// gets its vote later and has no state directory raises a warning, and waits as without this option.
-        ///
-        /// An explicit value takes precedence, such as `BRUIT_CONFIRM_ROSTER=0` or `BRUIT_LEASE_TERM=off`.
-        #[doc(alias = "trust_disk", alias = "failover")]
-        pub const fn persistent_voters(mut self, enabled: bool) -> Self {
-            self.setup.has_persistent_voters = enabled;
-            self
-        }
-
-        /// Declares that no process of this cluster has run before, which skips the start-up waits. **Use it
-        /// only in tests.**
-        ///
-        /// Call it on every member at its first start. The first lock is then granted as soon as all
-        /// [`voters`](Self::voters) run, instead of after five lease durations. A member without seeds
-        /// accepts conditional KV writes immediately.
-        ///
-        /// **Using it at a restart can give a lock two holders.** The start fails with
-        /// [`StartError::NotNew`](crate::errors::StartError::NotNew) if the state directory contains a roster or a
-        /// ballot. Without a state directory, a restart cannot be detected.
-        pub const fn new_cluster(mut self) -> Self {
-            self.new_cluster = Some(true);
-            self
-        }
-    };
-}
-
-/// Defines the method of a driver's builder that disables GSO. The builder has a field `gso`.
-macro_rules! gso_method {
-    () => {
-        /// Sets whether the node may send datagrams in batches, with UDP generic segmentation offload (GSO).
-        ///
-        /// GSO is enabled by default on Linux 4.18 and later. When a member misses a retransmission, the node
-        /// sends single datagrams to that member for ten seconds. If you know that a network device or a
-        /// tunnel drops batches, disable GSO to avoid the retransmissions.
-        pub const fn gso(mut self, enabled: bool) -> Self {
-            self.gso = Some(enabled);
-            self
-        }
-    };
-}
-
-/// Defines the method `durable_tokens` of a driver's builder, whose field `setup`
-/// must be a `NodeSetup`.
-macro_rules! durable_tokens_method {
-    () => {
-        /// Sets whether a voter persists its votes. This overrides `election.durable`, which a
-        /// [`state_dir`](Self::state_dir) enables by default.
-        ///
-        /// With `false`, elections never wait for the disk, but **fencing tokens can decrease** if a majority
-        /// of the voters restart and a wall clock is behind. With `true`, the node needs a state directory.
-        pub const fn durable_tokens(mut self, enabled: bool) -> Self {
-            self.setup.durable_tokens = Some(enabled);
-            self
-        }
-    };
-}
-
-/// Defines the constructor and the setters of a driver's builder. The builder must have a field `setup`.
+/// Defines them in a builder that has a field `setup`, a constructor `of(setup)`, and a function `ambient_runtime`.
 macro_rules! builder_methods {
-    // This form is for a builder with a `keys` field (see `Opened::with_keys`). Each `$other` names a further
-    // field that starts as `None`.
-    (keys $(, $other:ident)*) => {
+    () => {
+        /// Creates a builder from the agent's environment variables, with the agent's defaults. Finish with
+        /// [`connect`](Self::connect).
+        ///
+        /// | Variable | Meaning | Default |
+        /// |---|---|---|
+        /// | `BRUIT_CLUSTER` | The name of the cluster | required |
+        /// | `BRUIT_JOIN` | The seeds, as `host:port`, separated by commas | none: a new cluster |
+        /// | `BRUIT_VOTERS` | The names of the voters, for locks, shards and registers | none |
+        /// | `BRUIT_NAME` | The unique name of this member | the host name and the port |
+        /// | `BRUIT_BIND` | The address to bind | port 7946 on all interfaces |
+        /// | `BRUIT_STATE` | The [state directory](Self::state_dir), which voters need | none |
+        /// | `BRUIT_PERSISTENT_VOTERS=1` | [The voters keep their state directories](Self::persistent_voters) | off |
+        /// | `BRUIT_KEYRING` | The [key file](Self::keyring) | no encryption |
+        /// | `BRUIT_DEV=1` | Runs a temporary cluster of one member, on loopback | off |
+        ///
+        /// The other options of a member work too, such as `BRUIT_PRESET`, `BRUIT_TRANSPORT`, `BRUIT_TAG` and
+        /// `BRUIT_KEYRING_TEXT`. The builder's setters override the variables. In a test with
+        /// `bruit_test::tokio::check`, the simulated host supplies them.
+        ///
+        /// # Errors
+        ///
+        /// Fails if a variable is invalid, if the key file is unusable, or if only the agent supports a
+        /// variable that is set, such as `BRUIT_CONFIG` or `BRUIT_HTTP`. A path with quotes, a comment or a
+        /// control character is invalid unless it exists. Such a voter list never creates the first roster.
+        #[doc(alias = "environment")]
+        pub fn from_env() -> Result<Self, crate::error::StartError> {
+            Self::from_env_or([("", ""); 0])
+        }
+
+        /// Creates a builder like [`from_env`](Self::from_env), with default values for variables that are
+        /// unset or empty, such as `[("BRUIT_CLUSTER", "shop")]`. An empty variable for keys remains an error.
+        ///
+        /// # Errors
+        ///
+        /// Fails like `from_env`, or if a default names no variable.
+        pub fn from_env_or(
+            defaults: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+        ) -> Result<Self, crate::error::StartError> {
+            Self::from_env_with_layers(bruit_core::Layers::ALL, defaults)
+        }
+
+        /// Creates a builder like [`from_env_or`](Self::from_env_or), for a node that runs only these
+        /// [layers](Self::with_layers). Without coordination, it ignores `BRUIT_VOTERS` unless that names it.
+        ///
+        /// # Errors
+        ///
+        /// Fails like `from_env_or`.
+        pub fn from_env_with_layers(
+            layers: bruit_core::Layers,
+            defaults: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+        ) -> Result<Self, crate::error::StartError> {
+            let defaults = defaults.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+            crate::setup::Setup::from_env(layers, defaults, Self::ambient_runtime().as_deref()).map(Self::of)
+        }
+
+        /// Passes the flaws that the agent has found in its options.
+        #[doc(hidden)]
+        pub fn spelling(mut self, spelling: crate::options::Spelling) -> Self {
+            self.setup.env.spelling = spelling;
+            self
+        }
+
+        /// Changes the settings, for example those of the preset that [`from_env`](Self::from_env) has chosen.
+        pub fn configure(mut self, change: impl FnOnce(&mut bruit_core::Config)) -> Self {
+            change(&mut self.setup.settings.config);
+            self
+        }
+
+        /// Sets the address that [`connect`](Self::connect) binds, as `host:port`.
+        pub fn bind(mut self, addr: impl ToString) -> Self {
+            self.setup.bind = addr.to_string();
+            self
+        }
+
+        /// Sets the seeds through which [`connect`](Self::connect) joins. See [`Bruit::join`](super::Bruit::join).
+        pub fn seeds(mut self, seeds: impl IntoIterator<Item = impl ToString>) -> Self {
+            self.setup.seeds = seeds.into_iter().map(|seed| seed.to_string()).collect();
+            self
+        }
+
         /// Creates a builder for a node with this name and configuration.
         pub fn new(name: impl Into<String>, config: bruit_core::Config) -> Self {
             Self::with_layers(bruit_core::Layers::ALL, name, config)
@@ -111,9 +95,12 @@ macro_rules! builder_methods {
         /// [`MissingLayer`](crate::errors::Rejected::MissingLayer), and readiness does not wait for that layer.
         ///
         /// The node refuses a state directory that contains data of an omitted layer.
-        pub fn with_layers(layers: bruit_core::Layers, name: impl Into<String>, config: bruit_core::Config) -> Self {
-            let setup = crate::setup::NodeSetup::new(layers, name, config);
-            Self { setup, keys: None $(, $other: None)* }
+        pub fn with_layers(
+            layers: bruit_core::Layers,
+            name: impl Into<String>,
+            config: bruit_core::Config,
+        ) -> Self {
+            Self::of(crate::setup::Setup::new(layers, name, config))
         }
 
         /// Encrypts all traffic with the keys in this file. Create the file with `bruit keygen --add FILE`.
@@ -123,20 +110,17 @@ macro_rules! builder_methods {
         /// traffic.
         #[doc(alias = "encryption")]
         pub fn keyring(mut self, path: impl Into<std::path::PathBuf>) -> Self {
-            self.keys = Some(crate::disk::keyring::Keys::File(path.into()));
+            self.setup.keys = Some(crate::disk::keyring::Keys::File(path.into()));
             self
         }
 
         /// Encrypts all traffic with these keys. To replace them later, use
         /// [`Command::SetKeyring`](crate::diagnostics::Command::SetKeyring).
         pub fn keys(mut self, keyring: bruit_core::Keyring) -> Self {
-            self.keys = Some(crate::disk::keyring::Keys::Given(keyring));
+            self.setup.keys = Some(crate::disk::keyring::Keys::Given(keyring));
             self
         }
 
-        builder_methods!(@settings);
-    };
-    (@settings) => {
         /// Sets the member id. By default, the id is derived from the name.
         pub const fn id(mut self, id: bruit_core::NodeId) -> Self {
             self.setup.settings.id = id;
@@ -228,6 +212,108 @@ macro_rules! builder_methods {
         /// `broadcast.cache_bytes_max`.
         pub const fn notices_max(mut self, max: usize) -> Self {
             self.setup.settings.notices_max = Some(max);
+            self
+        }
+
+        /// Sets the initial voters, and enables leader election with [leases](crate::settings::ElectionMode::Lease) and
+        /// locks.
+        ///
+        /// Pass the same names in the same order on all members, and do not create the first roster manually.
+        /// The [roster](crate::coordination::Roster) is the cluster's replicated list of voters. If no roster exists and a
+        /// majority of the voters is running, the first running voter in `names` creates the roster. If it
+        /// has not done so after `quorum.timeout`, another voter does.
+        ///
+        /// An existing roster takes precedence over `names`. To change the roster, use
+        /// [`change_roster`](super::Admin::change_roster).
+        pub fn voters(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+            if self.setup.settings.layers.has_coordination() {
+                self.setup.settings.config.election.mode = bruit_core::ElectionMode::Lease;
+            }
+            self.setup.voters = Some(names.into_iter().map(Into::into).collect());
+            self
+        }
+
+        /// Declares that the voters keep their [state directories](Self::state_dir), as those of etcd do. The cluster
+        /// then grants locks and shards within seconds of its first start, of a graceful stop of all voters, and of
+        /// a leader's crash. Set it on all members.
+        ///
+        /// It applies [`Config::with_persistent_voters`](crate::Config::with_persistent_voters). To
+        /// turn one of those settings off, pass `false` here, and the others to
+        /// [`configure`](Self::configure).
+        ///
+        /// **A lock can have two holders if a majority of the voters loses its directories while other members run, or
+        /// if a voter is restored from a backup with its `locks.slot`.** A member that is among its own
+        /// [`voters`](Self::voters) fails to start without a state directory.
+        ///
+        /// The first start takes about five more seconds if a named voter is missing, or with a sole voter.
+        /// Locks that are still held when all voters stop stay reserved for about four leases after the next
+        /// start, unless the stop has lasted more than five leases and no host has rebooted. A member that
+        /// gets its vote later and has no state directory raises a warning, and waits as without this option.
+        ///
+        /// An explicit value takes precedence, such as `BRUIT_CONFIRM_ROSTER=0` or `BRUIT_LEASE_TERM=off`.
+        #[doc(alias = "trust_disk", alias = "failover")]
+        pub const fn persistent_voters(mut self, enabled: bool) -> Self {
+            self.setup.has_persistent_voters = enabled;
+            self
+        }
+
+        /// Declares that no process of this cluster has run before, which skips the start-up waits. **Use it
+        /// only in tests.**
+        ///
+        /// Call it on every member at its first start. The first lock is then granted as soon as all
+        /// [`voters`](Self::voters) run, instead of after five lease durations. A member without seeds
+        /// accepts conditional KV writes immediately.
+        ///
+        /// **Using it at a restart can give a lock two holders.** The start fails with
+        /// [`StartError::NotNew`](crate::errors::StartError::NotNew) if the state directory contains a roster or a
+        /// ballot. Without a state directory, a restart cannot be detected.
+        pub const fn new_cluster(mut self) -> Self {
+            self.setup.is_new_cluster = true;
+            self
+        }
+
+        /// Sets whether a voter persists its votes. This overrides `election.durable`, which a
+        /// [`state_dir`](Self::state_dir) enables by default.
+        ///
+        /// With `false`, elections never wait for the disk, but **fencing tokens can decrease** if a majority
+        /// of the voters restart and a wall clock is behind. With `true`, the node needs a state directory.
+        pub const fn durable_tokens(mut self, enabled: bool) -> Self {
+            self.setup.settings.durable_tokens = Some(enabled);
+            self
+        }
+
+        /// Sets whether the node may send datagrams in batches, with UDP generic segmentation offload (GSO).
+        ///
+        /// GSO is enabled by default on Linux 4.18 and later. When a member misses a retransmission, the node
+        /// sends single datagrams to that member for ten seconds. If you know that a network device or a
+        /// tunnel drops batches, disable GSO to avoid the retransmissions.
+        pub const fn gso(mut self, enabled: bool) -> Self {
+            self.setup.has_gso = enabled;
+            self
+        }
+
+        /// Selects TCP or mutual TLS instead of UDP. All members of a cluster need the same transport.
+        ///
+        /// With TCP or TLS, the start fails if the transport's feature is missing, or beside multicast, a
+        /// custom [`socket`](Self::socket), a custom runtime or a `Host`. A simulated test ignores the
+        /// transport.
+        #[doc(alias = "TCP", alias = "TLS")]
+        pub fn transport(mut self, transport: crate::options::Transport) -> Self {
+            self.setup.transport = transport;
+            self
+        }
+
+        /// Sends and receives through this socket instead of UDP: your own transport, or a socket of a
+        /// [`MemoryNetwork`](crate::transport::MemoryNetwork). [`Socket`](crate::transport::Socket) states the requirements.
+        ///
+        /// The clock, randomness, DNS, the state directory and the key file work as usual. Each node needs
+        /// its own socket, and all members of a cluster must use the same kind of transport.
+        ///
+        /// Finish with [`start_anywhere`](Self::start_anywhere), which then binds nothing. The other `start`
+        /// methods fail if the socket does not have the given address or port. All of them fail if a
+        /// multicast group is configured. [`gso`](Self::gso) has no effect.
+        pub fn socket(mut self, socket: std::sync::Arc<dyn crate::platform::runtime::Socket>) -> Self {
+            self.setup.socket = Some(socket);
             self
         }
     };

@@ -5,14 +5,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use crate::error::StartError;
 use crate::platform::runtime::Runtime;
-use crate::setup::NodeSetup;
+use crate::setup::Setup;
 use crate::socket::NodeSocket;
 
 fn unusable(reason: &str) -> StartError {
     StartError::system("use the transport", io::Error::other(reason))
 }
 
-impl NodeSetup {
+impl Setup {
     pub(super) fn bind_socket(&self, addr: SocketAddr) -> Result<NodeSocket, StartError> {
         if !self.transport.has_connections() {
             return NodeSocket::bind(addr).map_err(|source| StartError::Bind { addr, source });

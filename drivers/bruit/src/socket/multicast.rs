@@ -14,7 +14,7 @@ use crate::socket::{NodeSocket, datagram_socket};
 
 /// A multicast group, and the interface on which it is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Multicast {
+pub(crate) struct Multicast {
     /// The group's address and port.
     pub group: SocketAddr,
     /// The interface. By default, an IPv4 group uses the interface of the node's address, and an IPv6 group

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bruit_core::Time;
 
-use crate::driver::SendAnew;
+use crate::driver::NewPortDatagram;
 use crate::socket::{DATAGRAM_BYTES_MAX, NodeSocket};
 
 /// The read timeout, after which the thread checks whether the node has stopped or the socket was replaced.
@@ -47,13 +47,18 @@ impl NewPort {
 
     /// Sends datagrams from a temporary port. Replies reuse the current temporary port, and other datagrams
     /// get a new one. Returns the number of failed sends, and whether the caller must start a reader thread.
-    pub(crate) fn send(&self, sends: &[SendAnew], node_socket: &NodeSocket, deadline: Time) -> (usize, bool) {
+    pub(crate) fn send(
+        &self,
+        sends: &[NewPortDatagram],
+        node_socket: &NodeSocket,
+        deadline: Time,
+    ) -> (usize, bool) {
         let mut state = self.lock();
         if state.has_ended {
             return (0, false);
         }
 
-        let (replies, others): (Vec<_>, Vec<_>) = sends.iter().partition(|send| send.again);
+        let (replies, others): (Vec<_>, Vec<_>) = sends.iter().partition(|send| send.reuse);
         let mut failed = send_all(state.socket.as_deref(), &replies);
         if !others.is_empty() {
             state.socket = node_socket.bind_ephemeral().ok().map(Arc::new);
@@ -85,8 +90,9 @@ impl NewPort {
 }
 
 /// Sends the datagrams, and returns the number of failures.
-fn send_all(socket: Option<&NodeSocket>, sends: &[&SendAnew]) -> usize {
-    let fails = |send: &&&SendAnew| socket.is_none_or(|socket| socket.send(send.to, &send.bytes).is_err());
+fn send_all(socket: Option<&NodeSocket>, sends: &[&NewPortDatagram]) -> usize {
+    let fails =
+        |send: &&&NewPortDatagram| socket.is_none_or(|socket| socket.send(send.to, &send.bytes).is_err());
     sends.iter().filter(fails).count()
 }
 
@@ -130,7 +136,7 @@ mod tests {
         let node_socket = NodeSocket::bind("127.0.0.1:0".parse().expect("an address")).expect("bound");
         let seed = UdpSocket::bind("127.0.0.1:0").expect("bound");
         let to = seed.local_addr().expect("a local address");
-        let send = |again| [SendAnew { to, bytes: b"join".to_vec(), again }];
+        let send = |reuse| [NewPortDatagram { to, bytes: b"join".to_vec(), reuse }];
         let port = NewPort::default();
         let deadline = Time::ZERO + Duration::from_secs(1);
 

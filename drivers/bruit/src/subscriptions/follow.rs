@@ -28,7 +28,6 @@ pub enum KvUpdate {
 }
 
 /// A source of updates for the drivers' watch iterators.
-#[doc(hidden)]
 pub trait Follows {
     /// The type of update that the reader receives.
     type Update;

@@ -9,39 +9,30 @@ use tokio::net::UdpSocket;
 use tokio::sync::oneshot;
 
 use crate::base::waiters::Topic;
-use crate::disk::keyring::Keys;
 use crate::driver::IfBlocked;
 use crate::error::StartError;
 use crate::handle::turn::Turn;
-use crate::options::DEFAULT_PORT;
-use crate::platform::runtime::{Runtime, Socket};
+use crate::platform::runtime::Runtime;
 use crate::setup::env::{JOIN_WAIT, has_started, start_result};
-use crate::setup::{NodeSetup, Opened};
-use crate::socket::gso;
+use crate::setup::{self, BindTarget, Opened, Setup};
 use crate::tokio::event_loop::{EventLoop, Receivers};
 use crate::tokio::handle::Bruit;
 use crate::tokio::notices::Notices;
-use crate::tokio::runtime::BindTarget;
 use crate::tokio::wake::{Executor, TaskWakeUp, until};
 use crate::tokio::{runtime, stopping};
 
 /// Configures and starts a node.
 ///
-/// A service uses [`from_env`](Self::from_env) and [`connect`](Self::connect). The node then runs on a
-/// [dedicated thread](Self::dedicated_thread).
-/// To set everything in code, use [`Bruit::builder`] and [`start`](Self::start).
+/// A service uses [`from_env`](Self::from_env) and [`connect`](Self::connect).
+/// To set everything in code, use [`Bruit::builder`] and [`start`](Self::start). Either way, the node runs on
+/// a [dedicated thread](Self::dedicated_thread).
 #[derive(Clone, Debug)]
 #[must_use = "it does nothing until it is started"]
 pub struct Builder {
-    setup: NodeSetup,
-    keys: Option<Keys>,
-    voters: Option<Vec<String>>,
-    new_cluster: Option<bool>,
-    gso: Option<bool>,
+    setup: Setup,
     runtime: Option<Arc<dyn Runtime>>,
-    socket: Option<Arc<dyn Socket>>,
-    executor: Option<Executor>,
-    if_blocked: Option<IfBlocked>,
+    executor: Executor,
+    if_blocked: IfBlocked,
 }
 
 /// # Creating a node
@@ -81,7 +72,15 @@ impl Bruit {
 }
 
 impl Builder {
-    env_methods!(runtime::thread_runtime(), Self::dedicated_thread);
+    const fn of(setup: Setup) -> Self {
+        Self { setup, runtime: None, executor: Executor::Dedicated, if_blocked: IfBlocked::Warn }
+    }
+
+    fn ambient_runtime() -> Option<Arc<dyn Runtime>> {
+        runtime::thread_runtime()
+    }
+
+    builder_methods!();
 
     /// Starts the node, joins the cluster, and waits until the node has checked that its name is free.
     ///
@@ -93,14 +92,11 @@ impl Builder {
     /// Fails like [`start`](Self::start) and [`Bruit::join`], or if another process uses this member's name
     /// for longer than `membership.name_wait`.
     pub async fn connect(self) -> Result<Bruit, StartError> {
-        self.setup.check_voters(self.voters.as_deref())?;
+        self.setup.check_voters()?;
 
         let seeds = self.setup.contacts();
-        let (bruit, _) = match self.setup.bind_address() {
-            Some(addr) => self.start(addr).await?,
-            None if self.socket.is_some() => self.start_anywhere().await?,
-            None => self.start_on_port(DEFAULT_PORT).await?,
-        };
+        let target = self.setup.connect_target();
+        let (bruit, _) = self.start_at(target).await?;
 
         let has_seeds = !seeds.is_empty();
         bruit.join(seeds).map_err(StartError::Join)?;
@@ -113,21 +109,23 @@ impl Builder {
         Ok(bruit)
     }
 
-    builder_methods!(keys, voters, new_cluster, gso, runtime, socket, executor, if_blocked);
-    voters_method!();
-    durable_tokens_method!();
-    gso_method!();
-    socket_method!();
-
-    /// Runs the node on a thread of its own instead of on the current runtime. **Use this option with locks
-    /// and shards.** Otherwise one task that blocks, even on a multi-thread runtime, can delay their renewals
-    /// until they are lost.
+    /// Runs the node on a thread of its own, which is the default. The node then keeps its locks and shards even if
+    /// a task blocks the application's runtime.
     ///
     /// The node then outlives the application's runtime, until its last handle is dropped. The option has no
     /// effect with a custom [`Runtime`]. A [custom socket](Self::socket) that uses the application's runtime
     /// still stalls when that runtime is blocked, so give its tasks a runtime of their own.
     pub const fn dedicated_thread(mut self) -> Self {
-        self.executor = Some(Executor::Dedicated);
+        self.executor = Executor::Dedicated;
+        self
+    }
+
+    /// Runs the node as a task of the current runtime, which saves a thread. The node stops with that runtime.
+    ///
+    /// **One task that blocks can then starve the node**, even on a multi-thread runtime. The member is suspected,
+    /// and loses its locks and shards.
+    pub const fn shared_runtime(mut self) -> Self {
+        self.executor = Executor::Application;
         self
     }
 
@@ -139,7 +137,7 @@ impl Builder {
     /// blocked, and only warns. With this setting the tokens end, and other members take over after the time to stop.
     /// This member takes its share again once the runtime runs.
     pub const fn give_up_if_blocked(mut self, enabled: bool) -> Self {
-        self.if_blocked = Some(if enabled { IfBlocked::GiveUp } else { IfBlocked::Warn });
+        self.if_blocked = if enabled { IfBlocked::GiveUp } else { IfBlocked::Warn };
         self
     }
 
@@ -155,12 +153,12 @@ impl Builder {
         self
     }
 
-    /// Binds `addr` (`host:port`; port 0 picks a free port) and spawns the node's task. The node sends
+    /// Binds `addr` (`host:port`; port 0 picks a free port) and starts the node. The node sends
     /// nothing until you call [`Bruit::join`] or [`Bruit::start`].
     ///
     /// # Errors
     ///
-    /// Fails if the address cannot be bound, a setting is out of range, or a directory is unusable. No task
+    /// Fails if the address cannot be bound, a setting is out of range, or a directory is unusable. Nothing
     /// is left running.
     ///
     /// # Panics
@@ -170,8 +168,8 @@ impl Builder {
         self.start_at(BindTarget::Addr(addr.to_string())).await
     }
 
-    /// Binds a free port on all interfaces, unless there is a [custom socket](Self::socket), and spawns the
-    /// node's task.
+    /// Binds a free port on all interfaces, unless there is a [custom socket](Self::socket), and starts the
+    /// node.
     ///
     /// # Errors
     ///
@@ -192,7 +190,7 @@ impl Builder {
         if self.runtime.is_none() {
             stopping::wait_for_all().await;
         }
-        if self.executor == Some(Executor::Dedicated) && self.runtime.is_none() {
+        if self.executor == Executor::Dedicated && self.runtime.is_none() {
             return self.start_thread(target).await;
         }
 
@@ -229,7 +227,7 @@ impl Builder {
         target: BindTarget,
         executor: Executor,
     ) -> Result<((Bruit, Notices), EventLoop), StartError> {
-        let if_blocked = self.if_blocked.unwrap_or(IfBlocked::Warn);
+        let if_blocked = self.if_blocked;
         let (opened, sockets) = self.open(target).await?;
         let wake_up = TaskWakeUp::new(executor, if_blocked, opened.status());
         let (shared, notices) = opened.run(wake_up)?;
@@ -238,48 +236,24 @@ impl Builder {
     }
 
     async fn open(self, target: BindTarget) -> Result<(Opened, Receivers), StartError> {
-        let Self { setup, keys, voters, new_cluster, gso, runtime, socket, executor: _, if_blocked: _ } =
-            self;
-        let prepare = move |opened: Opened| -> Result<Opened, StartError> {
-            opened.with_keys(keys)?.with_new_cluster(new_cluster)?.try_with_voters(voters)
+        let Self { setup, runtime, .. } = self;
+        let mut opened = match runtime {
+            // A simulation must not wait for another thread.
+            Some(runtime) => runtime::open(setup, &target, runtime).await?,
+            None => open(move || setup.open(&target, None)).await?,
         };
 
-        if let Some(socket) = socket {
-            let receivers = Receivers::Custom(Arc::clone(&socket));
-            let is_simulated = runtime.is_some();
-            let addr = match target {
-                BindTarget::Addr(addr) => addr,
-                BindTarget::Port(port) => format!("0.0.0.0:{port}"),
-            };
-            let create = move || prepare(setup.open_custom(socket, &addr, runtime)?);
-            return Ok((if is_simulated { create()? } else { open(create).await? }, receivers));
-        }
-
-        if let Some(runtime) = runtime {
-            let (opened, socket) = runtime::open(setup, target, runtime).await?;
-            return Ok((prepare(opened)?, Receivers::Custom(socket)));
-        }
-
-        let mut opened = open(move || {
-            let opened = match target {
-                BindTarget::Addr(addr) => setup.open(&addr),
-                BindTarget::Port(port) => setup.open_on_port(port),
-            };
-            Ok(prepare(opened?)?.with_gso(gso))
-        })
-        .await?;
-
-        if let Some(socket) = opened.transport_socket() {
-            return Ok((opened, Receivers::Custom(socket)));
-        }
-
-        let sockets: io::Result<_> =
-            opened.take_receivers().into_iter().inspect(gso::accept).map(UdpSocket::from_std).collect();
-        let sockets = sockets.map_err(|source| StartError::system("watch the socket", source))?;
-        Ok((opened, Receivers::System(sockets)))
+        let receivers = match opened.take_receivers() {
+            setup::Receivers::Custom(socket) => Receivers::Custom(socket),
+            setup::Receivers::System(sockets) => {
+                let sockets: io::Result<_> = sockets.into_iter().map(UdpSocket::from_std).collect();
+                Receivers::System(sockets.map_err(|source| StartError::system("watch the socket", source))?)
+            }
+        };
+        Ok((opened, receivers))
     }
 
-    /// Binds this port on all interfaces, dual-stack where available, and spawns the node's task.
+    /// Binds this port on all interfaces, dual-stack where available, and starts the node.
     ///
     /// For a DNS name with both IPv4 and IPv6 addresses, the node uses IPv4, so that members bound to
     /// `0.0.0.0` can reach it.

@@ -30,9 +30,8 @@ use crate::tokio::watch::Watch;
 
 /// A handle to a running node.
 ///
-/// Clones refer to the same node. Dropping the last handle or shutting down the runtime stops the node
-/// without leaving the cluster, so the other members treat the node as crashed. The address is released once
-/// the runtime has dropped the node's task.
+/// Clones refer to the same node. Dropping the last handle stops the node without leaving the cluster, so the other
+/// members treat the node as crashed. The node's thread releases the address shortly afterwards.
 ///
 /// The methods that are not async can be called from any thread or task, and only lock the node briefly. The
 /// exception is [`rotate_keys`](Self::rotate_keys), which writes a file.
@@ -323,8 +322,6 @@ impl Bruit {
 ///
 /// [`spawn_singleton`](Self::spawn_singleton) runs a job on one member at a time. Use a lock directly to
 /// protect shorter work.
-/// Start the node on a [dedicated
-/// thread](super::Builder::dedicated_thread), so that a busy task cannot keep it from renewing its locks.
 ///
 /// ```no_run
 /// # use std::time::Duration;

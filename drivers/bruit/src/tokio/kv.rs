@@ -22,8 +22,7 @@ use crate::tokio::wake::{TaskWakeUp, wait};
 /// # use bruit::Config;
 /// # use bruit::data::{KvUpdate, Write};
 /// # use bruit::tokio::Bruit;
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// # let (bruit, _notices) = Bruit::bind("0.0.0.0:7000", "web-1", Config::lan("shop")).await?;
 /// let kv = bruit.kv();
 /// kv.put("flags/dark-mode", "on")?;

@@ -8,8 +8,8 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use crate::error::StartError;
-use crate::platform::runtime::{Runtime, Socket};
-use crate::setup::{NodeSetup, Opened, addresses};
+use crate::platform::runtime::Runtime;
+use crate::setup::{BindTarget, Opened, Setup, addresses};
 
 thread_local! {
     static THREAD_RUNTIME: RefCell<Option<Arc<dyn Runtime>>> = const { RefCell::new(None) };
@@ -47,25 +47,20 @@ pub(crate) fn thread_runtime() -> Option<Arc<dyn Runtime>> {
     THREAD_RUNTIME.with_borrow(Clone::clone)
 }
 
-/// The address that a node should bind.
-#[derive(Clone, Debug)]
-pub(crate) enum BindTarget {
-    /// `host:port`.
-    Addr(String),
-    /// This port on the wildcard address.
-    Port(u16),
-}
-
 /// Opens a node in a custom runtime, on the first address that can be bound. Never waits for another thread.
 pub(crate) async fn open(
-    setup: NodeSetup,
-    target: BindTarget,
+    mut setup: Setup,
+    target: &BindTarget,
     runtime: Arc<dyn Runtime>,
-) -> Result<(Opened, Arc<dyn Socket>), StartError> {
+) -> Result<Opened, StartError> {
+    if setup.socket.is_some() {
+        return setup.open(target, Some(runtime));
+    }
+
     let addrs = match target {
-        BindTarget::Addr(addr) => addresses(&addr, &*runtime)?,
+        BindTarget::Addr(addr) => addresses(addr, &*runtime)?,
         BindTarget::Port(port) => {
-            vec![(Ipv4Addr::UNSPECIFIED, port).into(), (Ipv6Addr::UNSPECIFIED, port).into()]
+            vec![(Ipv4Addr::UNSPECIFIED, *port).into(), (Ipv6Addr::UNSPECIFIED, *port).into()]
         }
     };
 
@@ -73,8 +68,8 @@ pub(crate) async fn open(
     for addr in addrs {
         match runtime.bind(addr).await {
             Ok(socket) => {
-                let opened = setup.open_in(runtime, Arc::clone(&socket))?;
-                return Ok((opened, socket));
+                setup.socket = Some(socket);
+                return setup.open(&BindTarget::Port(0), Some(runtime));
             }
             Err(source) => last_error = Some(StartError::Bind { addr, source }),
         }

@@ -1,24 +1,21 @@
 //! The builder, which configures and starts a node.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
-use std::{io, thread};
 
 use bruit_core::Config;
 use mio::net::UdpSocket;
 use mio::{Interest, Poll, Token, Waker};
 
 use crate::base::waiters::Topic;
-use crate::disk::keyring::Keys;
 use crate::error::StartError;
 use crate::handle::turn::Turn;
 use crate::host::{App, Host};
-use crate::options::DEFAULT_PORT;
-use crate::platform::runtime::Socket;
+use crate::platform::runtime::Runtime;
 use crate::setup::env::{JOIN_WAIT, has_started, start_result};
-use crate::setup::{NodeSetup, Opened};
-use crate::socket::gso;
+use crate::setup::{self, BindTarget, Opened, Setup};
 use crate::subscriptions::notices::Notices;
 use crate::udp::event_loop::{EventLoop, Receivers};
 use crate::udp::handle::Bruit;
@@ -34,12 +31,7 @@ const WAKER: Token = Token(usize::MAX);
 #[derive(Clone, Debug)]
 #[must_use = "it does nothing until it is started"]
 pub struct Builder {
-    setup: NodeSetup,
-    keys: Option<Keys>,
-    voters: Option<Vec<String>>,
-    new_cluster: Option<bool>,
-    gso: Option<bool>,
-    socket: Option<Arc<dyn Socket>>,
+    setup: Setup,
 }
 
 /// # Creating a node
@@ -75,7 +67,16 @@ impl Bruit {
 }
 
 impl Builder {
-    env_methods!(None, std::convert::identity);
+    const fn of(setup: Setup) -> Self {
+        Self { setup }
+    }
+
+    /// The blocking driver always runs on the operating system.
+    const fn ambient_runtime() -> Option<Arc<dyn Runtime>> {
+        None
+    }
+
+    builder_methods!();
 
     /// Starts the node, joins the cluster, and waits until the node has checked that its name is free.
     ///
@@ -87,14 +88,11 @@ impl Builder {
     /// Fails like [`start`](Self::start) and [`Bruit::join`], or if another process uses this member's name
     /// for longer than `membership.name_wait`.
     pub fn connect(self) -> Result<Bruit, StartError> {
-        self.setup.check_voters(self.voters.as_deref())?;
+        self.setup.check_voters()?;
 
         let seeds = self.setup.contacts();
-        let (bruit, _) = match self.setup.bind_address() {
-            Some(addr) => self.start(addr)?,
-            None if self.socket.is_some() => self.start_anywhere()?,
-            None => self.start_on_port(DEFAULT_PORT)?,
-        };
+        let target = self.setup.connect_target();
+        let (bruit, _) = self.start_at(&target)?;
 
         let has_seeds = !seeds.is_empty();
         bruit.join(seeds).map_err(StartError::Join)?;
@@ -105,12 +103,6 @@ impl Builder {
         }
         Ok(bruit)
     }
-
-    builder_methods!(keys, voters, new_cluster, gso, socket);
-    voters_method!();
-    durable_tokens_method!();
-    gso_method!();
-    socket_method!();
 
     /// Binds `addr` (`host:port`; port 0 picks a free port) and spawns the node's thread. The node sends
     /// nothing until you call [`Bruit::join`] or [`Bruit::start`].
@@ -124,12 +116,7 @@ impl Builder {
         reason = "callers pass an address or a string, without a reference"
     )]
     pub fn start(self, addr: impl ToString) -> Result<(Bruit, Notices), StartError> {
-        let opened = match self.socket.clone() {
-            Some(socket) => self.setup.open_custom(socket, &addr.to_string(), None)?,
-            None => self.setup.open(&addr.to_string())?,
-        };
-        let opened = opened.with_keys(self.keys)?.with_new_cluster(self.new_cluster)?;
-        run(opened.try_with_voters(self.voters)?.with_gso(self.gso), self.socket)
+        self.start_at(&BindTarget::Addr(addr.to_string()))
     }
 
     /// Binds a free port on all interfaces, unless there is a [custom socket](Self::socket), and spawns the
@@ -140,6 +127,22 @@ impl Builder {
     /// See [`start`](Self::start).
     pub fn start_anywhere(self) -> Result<(Bruit, Notices), StartError> {
         self.start_on_port(0)
+    }
+
+    /// Binds this port on all interfaces, dual-stack where available, and spawns the node's thread.
+    ///
+    /// For a DNS name with both IPv4 and IPv6 addresses, the node uses IPv4, so that members bound to
+    /// `0.0.0.0` can reach it.
+    ///
+    /// # Errors
+    ///
+    /// See [`start`](Self::start).
+    pub fn start_on_port(self, port: u16) -> Result<(Bruit, Notices), StartError> {
+        self.start_at(&BindTarget::Port(port))
+    }
+
+    fn start_at(self, target: &BindTarget) -> Result<(Bruit, Notices), StartError> {
+        run(self.setup.open(target, None)?)
     }
 }
 
@@ -177,54 +180,27 @@ impl Builder {
         local: SocketAddr,
         waker: impl Fn() + Send + Sync + 'static,
     ) -> Result<Host<A>, StartError> {
-        if self.socket.is_some() {
-            let source =
-                io::Error::other("the event loop of a host sends its datagrams; remove `Builder::socket`");
-            return Err(StartError::system("use the socket", source));
-        }
-        self.setup.check_voters(self.voters.as_deref())?;
-
-        let finish = |opened: Opened| {
-            opened.with_keys(self.keys)?.with_new_cluster(self.new_cluster)?.try_with_voters(self.voters)
-        };
-        Host::start(self.setup, finish, app, local, Box::new(waker))
-    }
-
-    /// Binds this port on all interfaces, dual-stack where available, and spawns the node's thread.
-    ///
-    /// For a DNS name with both IPv4 and IPv6 addresses, the node uses IPv4, so that members bound to
-    /// `0.0.0.0` can reach it.
-    ///
-    /// # Errors
-    ///
-    /// See [`start`](Self::start).
-    pub fn start_on_port(self, port: u16) -> Result<(Bruit, Notices), StartError> {
-        if self.socket.is_some() {
-            return self.start(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)));
-        }
-        let opened = self.setup.open_on_port(port)?;
-        let opened = opened.with_keys(self.keys)?.with_new_cluster(self.new_cluster)?;
-        run(opened.try_with_voters(self.voters)?.with_gso(self.gso), None)
+        Host::start(self.setup, app, local, Box::new(waker))
     }
 }
 
-fn run(mut opened: Opened, custom: Option<Arc<dyn Socket>>) -> Result<(Bruit, Notices), StartError> {
+fn run(mut opened: Opened) -> Result<(Bruit, Notices), StartError> {
     let poll = Poll::new().map_err(|source| StartError::system("create a poller", source))?;
     let waker =
         Waker::new(poll.registry(), WAKER).map_err(|source| StartError::system("create a waker", source))?;
 
-    let mut sockets: Vec<_> =
-        opened.take_receivers().into_iter().inspect(gso::accept).map(UdpSocket::from_std).collect();
-    for (i, socket) in sockets.iter_mut().enumerate() {
-        poll.registry()
-            .register(socket, Token(i), Interest::READABLE)
-            .map_err(|source| StartError::system("watch the socket", source))?;
-    }
-
     let waker = Arc::new(PollWaker(waker));
-    let sockets = match custom.or_else(|| opened.transport_socket()) {
-        Some(socket) => Receivers::Custom(socket, Arc::clone(&waker).into()),
-        None => Receivers::System(sockets),
+    let sockets = match opened.take_receivers() {
+        setup::Receivers::Custom(socket) => Receivers::Custom(socket, Arc::clone(&waker).into()),
+        setup::Receivers::System(sockets) => {
+            let mut sockets: Vec<_> = sockets.into_iter().map(UdpSocket::from_std).collect();
+            for (i, socket) in sockets.iter_mut().enumerate() {
+                poll.registry()
+                    .register(socket, Token(i), Interest::READABLE)
+                    .map_err(|source| StartError::system("watch the socket", source))?;
+            }
+            Receivers::System(sockets)
+        }
     };
 
     let (shared, notices) = opened.run(ThreadWakeUp::new(waker))?;

@@ -438,7 +438,7 @@ impl Bruit {
     reader_methods!(@notices);
     handle_methods!(@node);
 
-    /// Calls [`Driver::reserve_locks_after_exit`]. Only for the agent.
+    /// Keeps the locks of this process reserved until they expire, even if it exits. Only for the agent.
     #[doc(hidden)]
     #[must_use]
     pub fn reserve_locks_after_exit(&self) -> bool {

@@ -141,8 +141,8 @@ impl DriverKind {
 
         let host = Host::start(runtime);
         let mut builder = builder!(tokio, name, options);
-        if matches!(self, Self::TokioDedicated) {
-            builder = builder.dedicated_thread();
+        if !matches!(self, Self::TokioDedicated) {
+            builder = builder.shared_runtime();
         }
         let (bruit, notices) = host.handle.block_on(builder.start(addr))?;
         Ok(Node::Tokio { bruit, notices, host })

@@ -32,7 +32,10 @@ impl<W: WakeUp> Shared<W> {
     ///
     /// # Errors
     /// A seed is not `host:port`, there are too many, or the node is leaving or has stopped.
-    pub fn join(self: &Arc<Self>, seeds: impl IntoIterator<Item = impl ToString>) -> Result<(), JoinError> {
+    pub(crate) fn join(
+        self: &Arc<Self>,
+        seeds: impl IntoIterator<Item = impl ToString>,
+    ) -> Result<(), JoinError> {
         let parsed: Result<Vec<Seed>, _> = seeds.into_iter().map(|seed| seed.to_string().parse()).collect();
         let mut addrs = Vec::new();
         let mut names = Vec::new();
@@ -89,7 +92,7 @@ impl<W: WakeUp> Shared<W> {
             let for_feed = Arc::downgrade(self);
             let connectivity =
                 move || weak.upgrade().map_or(Connectivity::Connected, |shared| shared.connectivity());
-            let started = Sources::start_with_isolation_check(peers_file, connectivity, move |feed| {
+            let started = Sources::start(peers_file, connectivity, move |feed| {
                 if let Some(shared) = for_feed.upgrade() {
                     shared.on_resolver_event(feed);
                 }
@@ -104,7 +107,7 @@ impl<W: WakeUp> Shared<W> {
     }
 
     /// Returns the DNS names and peers file entries, with their resolved addresses.
-    pub fn sources(&self) -> Vec<Source> {
+    pub(crate) fn sources(&self) -> Vec<Source> {
         self.with_resolver(Sources::shown).unwrap_or_default()
     }
 
@@ -123,9 +126,8 @@ impl<W: WakeUp> Shared<W> {
     fn on_resolver_event(&self, feed: Feed) {
         match feed {
             Feed::Trouble(trouble) => self.report_trouble(trouble),
-            // Ignore the merged list of addresses. IPv4 or IPv6 is chosen for each host, which requires the
-            // addresses grouped by host.
-            Feed::Peers(_) => {
+            // IPv4 or IPv6 is chosen for each host.
+            Feed::Peers => {
                 let chosen =
                     self.sources().into_iter().flat_map(|source| self.socket.select_addrs(source.addrs));
                 let mut peers: Vec<_> = chosen.collect::<BTreeSet<_>>().into_iter().collect();

@@ -33,7 +33,7 @@ impl<W: WakeUp> Shared<W> {
     }
 
     /// Returns the changes that a key rotation requires in the node's keyring.
-    pub fn key_changes(&self) -> Vec<KeyChange> {
+    pub(crate) fn key_changes(&self) -> Vec<KeyChange> {
         self.lock().key_changes().cloned().collect()
     }
 
@@ -58,7 +58,7 @@ impl<W: WakeUp> Shared<W> {
     ///
     /// # Errors
     /// There is no key file, or it cannot be written.
-    pub fn rotate_keys(&self, retire: Retire) -> Result<(KeyId, KeyIds), RotateError> {
+    pub(crate) fn rotate_keys(&self, retire: Retire) -> Result<(KeyId, KeyIds), RotateError> {
         let file = lock(&self.key_watch).as_ref().and_then(|watch| watch.file().cloned());
         let file = file.ok_or(RotateError::NoKeyFile)?;
         let key = new_key().map_err(RotateError::Key)?;

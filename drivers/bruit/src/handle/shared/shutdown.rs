@@ -17,17 +17,17 @@ impl<W: WakeUp> Shared<W> {
     ///
     /// # Errors
     /// The node rejects the command, or has stopped.
-    pub fn leave(&self, command: Command) -> Result<(), Rejected> {
+    pub(crate) fn leave(&self, command: Command) -> Result<(), Rejected> {
         self.command_then(command, |driver, _| driver.stop_after_leave()).map(drop)
     }
 
     /// Keeps the node running after the current leave, because the caller no longer waits for it.
-    pub fn detach_leave(&self) {
+    pub(crate) fn detach_leave(&self) {
         self.lock().keep_running_after_leave();
     }
 
     /// Signals the event loop to exit.
-    pub fn ask_to_stop(&self) {
+    pub(crate) fn ask_to_stop(&self) {
         // Send the pending lock releases now, because the process may exit before the loop runs again.
         self.change(Driver::flush_unlocks);
         self.end_loop();
@@ -39,12 +39,12 @@ impl<W: WakeUp> Shared<W> {
     }
 
     /// Returns whether the event loop has been signalled to exit.
-    pub fn is_asked_to_stop(&self) -> bool {
+    pub(crate) fn is_asked_to_stop(&self) -> bool {
         self.stop.load(Ordering::Acquire)
     }
 
     /// Stops the node without waiting for anything.
-    pub fn halt(&self) {
+    pub(crate) fn halt(&self) {
         if thread::panicking() {
             // Disable the tracer. It may have caused this panic, and a second panic would abort the process.
             self.tracing.store(false, Ordering::Relaxed);
@@ -57,7 +57,7 @@ impl<W: WakeUp> Shared<W> {
 
     /// Stops the node and its threads, and closes its socket. Dropping the returned value waits for the disk;
     /// the mutex is free by then.
-    pub fn stop_node(&self) -> LastWrites {
+    pub(crate) fn stop_node(&self) -> LastWrites {
         self.halt();
         drop(lock(&self.sources).take());
         drop(lock(&self.key_watch).take());
