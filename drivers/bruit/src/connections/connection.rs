@@ -45,6 +45,19 @@ pub(super) enum End {
     },
 }
 
+/// How far the other end has responded. The last two states contain the answer to a poll.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// No byte has arrived.
+    Opened,
+    /// The other end uses this transport, but owes its greeting or the answer to the first poll.
+    Handshaking,
+    /// The other end has shown that it is a member, and owes nothing.
+    Confirmed(Answer),
+    /// The other end is a member, and owes the answer to a poll.
+    Polled(Answer),
+}
+
 pub(super) struct Connection {
     pub(super) stream: Stream,
     pub(super) end: End,
@@ -52,15 +65,9 @@ pub(super) struct Connection {
     pub(super) used_at: Instant,
     /// The time of the latest poll, or of the opening.
     pub(super) polled_at: Instant,
-    /// Whether the other end owes the answer to a poll, or its greeting.
-    pub(super) is_waiting: bool,
-    /// Whether the other end has shown that it is a member.
-    pub(super) is_confirmed: bool,
-    /// Whether the dialled address differs from the receiving member's address.
-    pub(super) is_alias: bool,
+    state: State,
     /// The host that has opened an incoming connection, or its proxy.
     pub(super) source: Option<SocketAddr>,
-    has_read: bool,
 }
 
 impl Connection {
@@ -71,11 +78,8 @@ impl Connection {
             opened_at: now,
             used_at: now,
             polled_at: now,
-            is_waiting: true,
-            is_confirmed: false,
-            is_alias: false,
+            state: State::Opened,
             source: None,
-            has_read: false,
         }
     }
 
@@ -106,10 +110,25 @@ impl Connection {
         matches!(self.end, End::Receiving { .. })
     }
 
+    /// Returns whether the other end owes the answer to a poll, or its greeting.
+    pub(super) const fn is_waiting(&self) -> bool {
+        !matches!(self.state, State::Confirmed(_))
+    }
+
+    /// Returns whether the other end has shown that it is a member.
+    pub(super) const fn is_confirmed(&self) -> bool {
+        matches!(self.state, State::Confirmed(_) | State::Polled(_))
+    }
+
+    /// Returns whether the dialled address differs from the receiving member's address.
+    pub(super) const fn is_alias(&self) -> bool {
+        matches!(self.state, State::Confirmed(Answer::Alias) | State::Polled(Answer::Alias))
+    }
+
     /// Returns whether every datagram is written, and every poll answered.
     pub(super) fn is_settled(&self) -> bool {
         let has_queue = matches!(&self.end, End::Sending { queue, .. } if !queue.is_empty());
-        !has_queue && !self.is_waiting && self.stream.is_flushed()
+        !has_queue && !self.is_waiting() && self.stream.is_flushed()
     }
 
     /// Queues a datagram, and returns how many older ones it displaces.
@@ -122,10 +141,12 @@ impl Connection {
         queue.push(*to, bytes);
         self.used_at = now;
 
-        if !self.is_waiting && now - self.polled_at >= POLL_INTERVAL {
+        if let State::Confirmed(answer) = self.state
+            && now - self.polled_at >= POLL_INTERVAL
+        {
             frames::put(&mut self.stream.unwritten, &[]);
             self.polled_at = now;
-            self.is_waiting = true;
+            self.state = State::Polled(answer);
         }
         dropped
     }
@@ -158,7 +179,8 @@ impl Connection {
         now: Instant,
     ) -> io::Result<bool> {
         let Some(bytes) = self.stream.read(buffer)? else { return Ok(false) };
-        if !std::mem::replace(&mut self.has_read, true) {
+        if self.state == State::Opened {
+            self.state = State::Handshaking;
             self.on_first_byte(bytes[0], hub)?;
         }
 
@@ -174,7 +196,7 @@ impl Connection {
                 // One answer serves all polls, so a peer that does not read causes no backlog.
                 (Frame::Poll, _) => {
                     self.stream.unwritten =
-                        vec![if self.is_alias { Answer::Alias } else { Answer::Direct } as u8];
+                        vec![if self.is_alias() { Answer::Alias } else { Answer::Direct } as u8];
                 }
                 (Frame::Datagram(bytes), End::Receiving { from: Some(from), .. }) => {
                     received.push((*from, bytes))
@@ -212,13 +234,9 @@ impl Connection {
 
     fn on_answers(&mut self, answers: &[u8]) -> io::Result<()> {
         for &answer in answers {
-            if answer > Answer::Alias as u8 {
-                return Err(io::Error::new(MISMATCH, frames::not_a_member()));
-            }
-
-            self.is_alias = answer == Answer::Alias as u8;
-            self.is_waiting = false;
-            self.is_confirmed = true;
+            let known = [Answer::Direct, Answer::Alias].into_iter().find(|known| *known as u8 == answer);
+            self.state =
+                State::Confirmed(known.ok_or_else(|| io::Error::new(MISMATCH, frames::not_a_member()))?);
         }
         Ok(())
     }
@@ -243,9 +261,8 @@ impl Connection {
         if let End::Receiving { from, .. } = &mut self.end {
             *from = Some(sender);
         }
-        self.is_alias = !is_dialled(hub.advertised.unwrap_or(local));
-        self.is_waiting = false;
-        self.is_confirmed = true;
+        let is_direct = is_dialled(hub.advertised.unwrap_or(local));
+        self.state = State::Confirmed(if is_direct { Answer::Direct } else { Answer::Alias });
         Ok(())
     }
 }

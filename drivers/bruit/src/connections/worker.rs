@@ -173,7 +173,7 @@ impl Worker {
 
         for token in to_write {
             let Some(connection) = self.connections.get_mut(&token) else { continue };
-            let deadline = connection.is_waiting.then_some(connection.polled_at + STALL_TIMEOUT);
+            let deadline = connection.is_waiting().then_some(connection.polled_at + STALL_TIMEOUT);
             match (connection.write(), deadline) {
                 (Err(error), _) => self.fail(token, &error, now),
                 (Ok(()), Some(deadline)) => self.sweep_by(deadline),
@@ -208,7 +208,9 @@ impl Worker {
         match result {
             Ok((socket, source)) => {
                 // Strangers displace only strangers, so a port scan cannot close a member's connection.
-                self.limit(self.hub.limits.strangers - 1, |other| other.is_incoming() && !other.is_confirmed);
+                self.limit(self.hub.limits.strangers - 1, |other| {
+                    other.is_incoming() && !other.is_confirmed()
+                });
                 _ = self.add(Connection::accepted(socket, source, now));
                 true
             }
@@ -251,12 +253,12 @@ impl Worker {
     /// Reads and writes one connection, and returns whether it may have more to read.
     fn serve(&mut self, token: Token, now: Instant) -> bool {
         let Some(connection) = self.connections.get_mut(&token) else { return false };
-        let was_confirmed = connection.is_confirmed;
+        let was_confirmed = connection.is_confirmed();
         let read = connection.read(&self.hub, &mut self.buffer, &mut self.received, now);
         let result = read.and_then(|has_more| connection.write().map(|()| has_more));
 
-        if connection.is_confirmed && !was_confirmed {
-            self.limit(self.hub.limits.connections, |other| other.is_incoming() && other.is_confirmed);
+        if connection.is_confirmed() && !was_confirmed {
+            self.limit(self.hub.limits.connections, |other| other.is_incoming() && other.is_confirmed());
         }
         result.inspect_err(|error| self.fail(token, error, now)).unwrap_or(false)
     }
@@ -271,7 +273,7 @@ impl Worker {
 
     fn fail(&mut self, token: Token, error: &io::Error, now: Instant) {
         self.sweep_by(now + STALL_TIMEOUT);
-        let Some(connection) = self.close(token).filter(|connection| !connection.is_confirmed) else {
+        let Some(connection) = self.close(token).filter(|connection| !connection.is_confirmed()) else {
             return;
         };
 

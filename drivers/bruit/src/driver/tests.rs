@@ -86,7 +86,8 @@ fn a_stopped_driver_rejects_commands() {
 fn local_users_hold_a_lock_in_turn_with_increasing_tokens() {
     let mut driver = sole_voter();
     let ttl = driver.node().config().election.lock_ttl();
-    let [first, second] = [(); 2].map(|()| driver.begin_lock_for("job", ttl, &mut Outbox::new()).expect("accepted"));
+    let [first, second] =
+        [(); 2].map(|()| driver.begin_lock_for("job", ttl, &mut Outbox::new()).expect("accepted"));
 
     run_until(&mut driver, |driver| driver.lock_token("job", first).is_some());
     let token = driver.lock_token("job", first);

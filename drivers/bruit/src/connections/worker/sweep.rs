@@ -36,7 +36,7 @@ fn retires_at(token: Token, connection: &Connection, senders: &HashSet<SocketAdd
 
     match connection.end {
         // A member behind a proxy may not know its address, but names it in its own greetings.
-        End::Sending { to, .. } if connection.is_alias && !senders.contains(&to) => {
+        End::Sending { to, .. } if connection.is_alias() && !senders.contains(&to) => {
             connection.opened_at + ALIAS_LIFE
         }
         // The token spreads the replacements of connections that were opened together.
@@ -47,9 +47,9 @@ fn retires_at(token: Token, connection: &Connection, senders: &HashSet<SocketAdd
 }
 
 fn stalls_at(connection: &Connection) -> Option<Instant> {
-    let is_in_handshake = !connection.is_confirmed && connection.stream.socket.peer_addr().is_ok();
+    let is_in_handshake = !connection.is_confirmed() && connection.stream.socket.peer_addr().is_ok();
     let timeout = if is_in_handshake { HANDSHAKE_TIMEOUT } else { STALL_TIMEOUT };
-    connection.is_waiting.then_some(connection.polled_at + timeout)
+    connection.is_waiting().then_some(connection.polled_at + timeout)
 }
 
 impl Worker {
