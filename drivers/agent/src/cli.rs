@@ -162,7 +162,7 @@ pub(crate) enum CliCommand {
     ///
     /// To restore the state of a different cluster, start an agent with the same state directory, and pass
     /// that cluster's name to `bruit agent --cluster`.
-    #[command(name = "archived", alias = "aside")]
+    #[command(name = "archived")]
     Aside {
         /// The state directory. It may be in use by a running agent.
         #[arg(long, value_name = "DIR")]

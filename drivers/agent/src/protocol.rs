@@ -52,7 +52,7 @@ use crate::protocol::messages::{LostView, MessageView};
 use crate::protocol::probation::MemberEntryView;
 use crate::protocol::queries::{IncomingQueryView, QuerySummaryView, QueryView, ReplyView, ResponseView};
 use crate::protocol::quorum::{DomainView, StatusView};
-use crate::protocol::refusal::{Refusal, RefusalFormat};
+use crate::protocol::refusal::Refusal;
 use crate::protocol::registers::{FenceView, RecoverySource, RegisterStatusView, RegisterView};
 use crate::protocol::reload::ReloadView;
 use crate::protocol::rotation::RotatedView;
@@ -119,7 +119,7 @@ pub(crate) enum Request {
         /// Whether to remove the member from the voters before it leaves.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         for_good: bool,
-        /// Whether the member stays if its vote is not removed in time. Earlier agents reject this field.
+        /// Whether the member stays if its vote is not removed in time.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         stay_on_timeout: bool,
     },
@@ -149,8 +149,7 @@ pub(crate) enum Request {
     },
     /// Replies with `Asked`, then one `Answered` per response, and finally `QueryEnded`.
     Query(QueryView),
-    /// Like `Query`, for these members only. It is a separate request because an older agent would ignore a
-    /// new field of `Query`, and query all members.
+    /// Like `Query`, for these members only.
     QueryTo {
         members: Vec<String>,
         query: QueryView,
@@ -302,9 +301,6 @@ pub(crate) enum Request {
     Recover {
         survivors: Vec<String>,
     },
-    /// Lets later administrative requests on this connection reply with any number of `Note` before their result.
-    /// They are then cancelled if the connection closes.
-    EnableNotes {},
     SetDomain {
         domain: String,
         active: bool,
@@ -325,20 +321,14 @@ pub(crate) enum Request {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Response {
     Ok(Reply),
+    #[serde(untagged)]
     Refused(Refusal),
 }
 
 impl Response {
     /// Encodes the response, with its line break.
-    pub(crate) fn to_line(&self, format: RefusalFormat) -> Vec<u8> {
-        let encoded = match self {
-            Self::Refused(Refusal { code, text }) if format == RefusalFormat::WithCode => {
-                serde_json::to_vec(&serde_json::json!({ "refused": text, "code": code }))
-            }
-            Self::Ok(_) | Self::Refused(_) => serde_json::to_vec(self),
-        };
-
-        let mut line = encoded.expect("all maps of a response have strings as keys");
+    pub(crate) fn to_line(&self) -> Vec<u8> {
+        let mut line = serde_json::to_vec(self).expect("all maps of a response have strings as keys");
         line.push(b'\n');
         line
     }
@@ -536,7 +526,7 @@ pub(crate) struct PeerView {
     /// Whether all addresses belong to an IP family that the agent's socket cannot reach.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) unreachable: bool,
-    /// The ids of the members that have responded at these addresses. An older agent omits the field.
+    /// The ids of the members that have responded at these addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) members: Option<Vec<String>>,
 }

@@ -40,7 +40,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "PATH", verbatim_doc_comment)]
     pub(crate) other: Option<PathBuf>,
     /// With --other: two voters always run that binary, and run no jobs. Only
-    /// overlapping jobs are findings, because an earlier release has known faults
+    /// overlapping jobs are findings
     #[arg(long, requires = "other", verbatim_doc_comment)]
     pub(crate) other_voters: bool,
     /// The agents' preset. The time limits scale with its lease duration

@@ -80,7 +80,7 @@ pub(crate) enum ClientCommand {
     /// directory.
     Leave {
         /// Also remove this member from the voters. The exit code is 1 if it is still a voter afterwards.
-        #[arg(long = "permanent", alias = "for-good")]
+        #[arg(long = "permanent")]
         for_good: bool,
         /// Stay in the cluster, and exit with 1, if the vote is not removed in time. Jobs keep running until
         /// the vote is gone. A removal that is in flight at the timeout can still take effect.

@@ -4,6 +4,7 @@ use std::io;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -17,7 +18,7 @@ use crate::base::output::warn;
 use crate::base::paths;
 use crate::base::paths::ignore_disconnect;
 use crate::protocol::refusal::Code;
-use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Reply, Request, Response};
+use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Reply, Request};
 
 /// The exit code of a request that may have taken effect.
 pub(crate) const EXIT_OUTCOME_UNKNOWN: u8 = 5;
@@ -25,7 +26,31 @@ pub(crate) const EXIT_OUTCOME_UNKNOWN: u8 = 5;
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Connects to the given socket. By default, connects to this user's only running agent.
+///
+/// The reply to the greeting precedes the first response. Not waiting for it saves a round trip, and leaves the
+/// timeout to the caller's request.
 pub(crate) fn connect(control: Option<PathBuf>) -> Result<UnixStream, Failure> {
+    let stream = open_socket(control)?;
+    send(&stream, &Request::Hello {})?;
+    Ok(stream)
+}
+
+/// Returns a warning if the agent runs another release, whose requests and replies may differ. A process gets it once.
+pub(crate) fn version_warning(agent: &str) -> Option<String> {
+    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+
+    let client = env!("CARGO_PKG_VERSION");
+    if agent == client || HAS_WARNED.swap(true, Ordering::Relaxed) {
+        return None;
+    }
+    Some(format!(
+        "version mismatch: the agent runs bruit {}, and this command is bruit {client}; if a request fails, use the \
+         agent's binary, or restart the agent with this one",
+        harmless(agent)
+    ))
+}
+
+fn open_socket(control: Option<PathBuf>) -> Result<UnixStream, Failure> {
     let Some(path) = control else {
         return connect_unique(&paths::trusted_sockets()?, "this user is running several agents")?
             .ok_or_else(|| {
@@ -88,34 +113,30 @@ pub(crate) fn send(mut stream: &UnixStream, request: &Request) -> Result<(), Fai
 pub(crate) struct Agent<'a> {
     stream: &'a UnixStream,
     reader: BufReader<&'a UnixStream>,
-    /// Whether notes can precede the response.
-    has_notes: bool,
 }
 
 impl<'a> Agent<'a> {
     /// Sends a request.
     pub(crate) fn send(stream: &'a UnixStream, request: &Request) -> Result<Self, Failure> {
-        let has_notes = is_administrative(request);
-        if has_notes {
-            // An older agent refuses to send codes or notes, and still serves the request.
-            for opt_in in [Request::Hello {}, Request::EnableNotes {}] {
-                let response = Self::send(stream, &opt_in)?.response(Some(RESPONSE_TIMEOUT))?;
-                if response.code != Code::InvalidRequest {
-                    response.into_reply()?;
-                }
-            }
-        }
-
         send(stream, request)?;
-        Ok(Self { stream, reader: BufReader::new(stream), has_notes })
+        Ok(Self { stream, reader: BufReader::new(stream) })
     }
 
     /// Waits for the next response for at most `within`, or without limit. Prints the notes before it.
     pub(crate) fn response_line(&mut self, within: Option<Duration>) -> Result<String, Failure> {
         loop {
             let line = self.next_line(within)?;
-            match self.has_notes.then(|| serde_json::from_str(&line)) {
-                Some(Ok(Response::Ok(Reply::Note { text }))) => warn(&harmless(&text)),
+
+            // Parsing every line twice would double the cost of a long list.
+            let is_preamble =
+                [r#"{"ok":{"note""#, r#"{"ok":{"hello""#].iter().any(|start| line.starts_with(start));
+            match is_preamble.then(|| serde_json::from_str(&line)) {
+                Some(Ok(CodedResponse { ok: Some(Reply::Note { text }), .. })) => warn(&harmless(&text)),
+                Some(Ok(CodedResponse { ok: Some(Reply::Hello { version, .. }), .. })) => {
+                    if let Some(text) = version_warning(&version) {
+                        warn(&text);
+                    }
+                }
                 Some(_) | None => return Ok(line),
             }
         }
@@ -133,14 +154,10 @@ impl<'a> Agent<'a> {
         Ok(line)
     }
 
-    /// Waits like [`Self::response_line`], and gives a refusal its code even if the agent sends none.
+    /// Waits like [`Self::response_line`], and parses the line.
     pub(crate) fn response(&mut self, within: Option<Duration>) -> Result<CodedResponse, Failure> {
-        let mut response: CodedResponse = serde_json::from_str(&self.response_line(within)?)
-            .map_err(|error| Failure::Refused(format!("cannot read the agent's response ({error})")))?;
-        if response.code == Code::Failed {
-            response.code = Code::from_text(&response.refused);
-        }
-        Ok(response)
+        serde_json::from_str(&self.response_line(within)?)
+            .map_err(|error| Failure::Refused(format!("cannot read the agent's response ({error})")))
     }
 
     /// Waits like [`Self::response`], and turns a refusal into a failure.
@@ -149,21 +166,7 @@ impl<'a> Agent<'a> {
     }
 }
 
-/// Returns whether a request can wait for an election or a join.
-const fn is_administrative(request: &Request) -> bool {
-    matches!(
-        request,
-        Request::SetRoster { .. }
-            | Request::AddVoter { .. }
-            | Request::RemoveVoter { .. }
-            | Request::SetDomain { .. }
-            | Request::CanStop { .. }
-            | Request::Recover { .. }
-            | Request::RegisterRecover { .. }
-    )
-}
-
-/// A response. The agent adds the code only on a connection that has sent `hello`.
+/// A response, as the client reads it.
 #[derive(Debug, Deserialize)]
 pub(crate) struct CodedResponse {
     pub(crate) ok: Option<Reply>,

@@ -40,23 +40,14 @@ struct SeedReport {
 impl SeedReport {
     /// Finds the live members at `seed`. `known` contains the ids of the members that were alive before the
     /// join.
-    fn of(
-        seed: &str,
-        seeds: &[String],
-        peers: &[PeerView],
-        live: &[MemberView],
-        known: &BTreeSet<String>,
-    ) -> Self {
+    fn of(seed: &str, peers: &[PeerView], live: &[MemberView], known: &BTreeSet<String>) -> Self {
         let peer = peers.iter().find(|peer| peer.peer == seed);
         let literal = seed.parse::<SocketAddr>().ok();
         let addrs: Vec<_> = peer.into_iter().flat_map(|peer| peer.addrs.clone()).chain(literal).collect();
         let responders = peer.and_then(|peer| peer.members.as_ref());
 
-        // The member behind a seed can be unknown: the agent cannot identify it for a multicast seed, and an
-        // older agent never reports it. A newly joined member is then attributed to this seed, provided that
-        // this is a multicast seed or the only seed.
-        let is_responder_unknown =
-            (responders.is_none() && seeds.len() == 1) || addrs.iter().any(|addr| addr.ip().is_multicast());
+        // The agent cannot identify the member behind a multicast seed, so any newly joined member counts.
+        let is_responder_unknown = addrs.iter().any(|addr| addr.ip().is_multicast());
         let is_at_seed = |member: &&MemberView| {
             addrs.contains(&member.addr)
                 || matches!(member.route, Some(RouteView::At(addr)) if addrs.contains(&addr))
@@ -136,8 +127,7 @@ fn poll(
         let live = live_members(stream)?;
         let peers =
             if let Reply::Peers(peers) = call(stream, &Request::PeersList {})? { peers } else { Vec::new() };
-        let reports: Vec<_> =
-            seeds.iter().map(|seed| SeedReport::of(seed, seeds, &peers, &live, known)).collect();
+        let reports: Vec<_> = seeds.iter().map(|seed| SeedReport::of(seed, &peers, &live, known)).collect();
 
         let any = reports.iter().any(SeedReport::is_reached);
         let all = reports.iter().all(|report| report.is_reached() || report.oneself);

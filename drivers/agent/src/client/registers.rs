@@ -151,7 +151,7 @@ fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) ->
     // The list comes first, because it waits for a leader.
     let stored = list(&session, "", None)?;
     let stored = stored.iter().map(|register| (register.key.as_str(), Some(&register.value)));
-    let phases = leader_quota(&session, control)?.plan(writes, stored)?;
+    let phases = leader_quota(&session)?.plan(writes, stored)?;
 
     // The writes of a batch run in any order, so a batch must not span both phases.
     let mut written = 0;
@@ -171,8 +171,8 @@ fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) ->
     Ok(())
 }
 
-/// Returns the leader's quota. If it is unknown, as with releases before 0.1.4, assumes the agent's quota.
-fn leader_quota(session: &Session, control: Option<PathBuf>) -> Result<Quota, Failure> {
+/// Returns the leader's quota. If it is unknown, assumes the agent's quota.
+fn leader_quota(session: &Session) -> Result<Quota, Failure> {
     let quota = |bytes: u32| Quota { target: Target::Registers, bytes: bytes as usize };
     let Reply::RegisterStatus(status) = session.request(&Request::RegisterStatus {})? else {
         return Err(unexpected_reply());
@@ -181,8 +181,7 @@ fn leader_quota(session: &Session, control: Option<PathBuf>) -> Result<Quota, Fa
         return Ok(quota(status.quota_bytes));
     }
 
-    // Use a separate connection, in case an older agent closes it after an unknown request.
-    match Session::open(control)?.request(&Request::RegisterQuota {}) {
+    match session.request(&Request::RegisterQuota {}) {
         Ok(Reply::RegisterQuota { bytes }) => Ok(quota(bytes)),
         Ok(_) => Err(unexpected_reply()),
         Err(Failure::Refused(_)) => {

@@ -183,8 +183,7 @@ fn not_started(status: &ScheduleStatus) -> Failure {
     let cause = if status.is_running() {
         "the current run has not ended; repeat this command later, or pass a longer --wait"
     } else {
-        "no holder has taken the request. Check that `bruit locks` shows one; a holder of release 0.1.6 ignores the \
-         request, so upgrade it"
+        "no holder has taken the request. Check that `bruit locks` shows one"
     };
     Failure::Refused(format!("{} was not started: {cause}", quoted(&status.name)))
 }

@@ -82,7 +82,6 @@ impl RequestHandler {
         let bruit = &self.bruit;
         match request {
             Request::Hello {} => {
-                caller.enable_codes();
                 Ok(Reply::Hello { protocol: REVISION, version: env!("CARGO_PKG_VERSION").to_owned() })
             }
             Request::Members {} => Ok(Reply::Members(self.member_entries())),
@@ -132,7 +131,7 @@ impl RequestHandler {
             Request::Respond { query, reply } => self.respond(&query, reply),
             Request::Listen { topic } => {
                 if let Some(topic) = &topic {
-                    self.check_name_len(Field::Topic, topic, TOPIC_BYTES_MAX, caller)?;
+                    self.check_name_len(Field::Topic, topic, TOPIC_BYTES_MAX)?;
                 }
                 self.listen(topic, caller)
             }
@@ -181,10 +180,6 @@ impl RequestHandler {
                 self.can_stop(voter.as_deref(), Duration::from_millis(within_ms), caller)
             }
             Request::Recover { survivors } => self.recover_majority(&survivors, caller),
-            Request::EnableNotes {} => {
-                caller.enable_notes();
-                Ok(Reply::Done {})
-            }
             Request::Leader {} => Ok(Reply::Leader(self.leader())),
             Request::Token {} => {
                 let not_leader = || format!("this member is not the leader; {}", bruit.read(errors::leader));
@@ -213,7 +208,7 @@ impl RequestHandler {
             Request::KvWrite { writes } => self.kv_write(writes, caller),
             Request::KvImport { writes } => self.kv_import(writes),
             Request::KvGet { key } => {
-                self.check_name_len(Field::Key, &key, KEY_BYTES_MAX, caller)?;
+                self.check_name_len(Field::Key, &key, KEY_BYTES_MAX)?;
                 self.kv_get(&key)
             }
             Request::KvUsage {} => Ok(self.kv_usage()),
@@ -236,17 +231,9 @@ impl RequestHandler {
         }
     }
 
-    /// Refuses a read request with an oversized name, because the node does not validate reads. The check
-    /// applies only to clients that have sent `hello`. For other clients the name matches nothing, as in
-    /// release 0.1.2.
-    fn check_name_len(
-        &self,
-        what: Field,
-        name: &str,
-        max: usize,
-        caller: &Caller<'_>,
-    ) -> Result<(), Refusal> {
-        if name.len() > max && caller.has_sent_hello() {
+    /// Refuses a read request with an oversized name, because the node does not validate reads.
+    fn check_name_len(&self, what: Field, name: &str, max: usize) -> Result<(), Refusal> {
+        if name.len() > max {
             return Err(self.refusal_for(&Rejected::Oversized { what, len: name.len(), max }));
         }
         Ok(())

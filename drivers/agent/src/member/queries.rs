@@ -158,17 +158,17 @@ mod tests {
             ..QuerySummaryView::default()
         };
         assert_eq!(
-            end.text("load", "queries"),
+            end.text("load"),
             "2 of 13 members responded; timed out: m0, m1, m2, m3, m4, m5, m6, m7 and 2 more; older \
              version without queries: m0"
         );
 
         assert!(
             QuerySummaryView { without: names(2), ..QuerySummaryView::default() }
-                .text("laod", "queries")
+                .text("laod")
                 .contains("no member has a handler for the query \"laod\"")
         );
-        assert!(QuerySummaryView::default().text("load", "queries").contains("none was queried"));
+        assert!(QuerySummaryView::default().text("load").contains("none was queried"));
     }
 
     #[test]

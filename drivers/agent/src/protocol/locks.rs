@@ -6,8 +6,7 @@ use crate::base::duration::format_ms;
 use crate::base::label::{harmless, label};
 use crate::base::table::table;
 
-/// A request for a lock. Agents of release 0.1.1 reject the optional fields, so those are omitted when
-/// unused.
+/// A request for a lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct LockRequest {
@@ -30,8 +29,7 @@ pub(crate) struct LockRequest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) inside: Vec<String>,
     /// Whether the client stops its work as soon as the lock is lost or the connection closes, whatever its
-    /// deadline. The last two fields are only optimisations. An older agent names them only if it knows all
-    /// the others.
+    /// deadline.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) stops_on_close: bool,
     /// Whether to queue as a standby (rule E36). It has no effect together with `ttl_ms`.

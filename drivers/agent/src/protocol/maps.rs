@@ -82,8 +82,7 @@ pub(crate) struct WriteView {
     pub(crate) ttl_ms: Option<u64>,
     /// The version that the key must have; empty if it must have no value.
     pub(crate) expect: Option<String>,
-    /// Whether to skip the write if it changes nothing. Omitted if false, because older agents reject the
-    /// field.
+    /// Whether to skip the write if it changes nothing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) if_changed: bool,
 }

@@ -22,7 +22,7 @@ pub(crate) struct MemberView {
     pub(crate) meta: String,
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) boot: String,
-    /// The range of protocol versions that the member supports. Agents of release 0.1.0 omit the field.
+    /// The range of protocol versions that the member supports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) protocol: Option<(u8, u8)>,
     /// True for the agent's own member.

@@ -120,7 +120,7 @@ pub(crate) struct QuerySummaryView {
 
 impl QuerySummaryView {
     /// Formats the summary as one human-readable line.
-    pub(crate) fn text(&self, name: &str, feature: &str) -> String {
+    pub(crate) fn text(&self, name: &str) -> String {
         let Self { answered, without, failed, silent, unable } = self;
         let total = answered + without.len() + failed.len() + silent.len() + unable.len();
         let mut text = match (total, answered) {
@@ -139,7 +139,7 @@ impl QuerySummaryView {
             ("failed", failed),
             ("no handler", without),
             ("timed out", silent),
-            (&format!("older version without {feature}"), unable),
+            ("without the data layer", unable),
         ] {
             if !names.is_empty() {
                 text += &format!("; {category}: {}", abbreviate_names(names));

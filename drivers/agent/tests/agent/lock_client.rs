@@ -1,9 +1,9 @@
 //! `bruit lock` in unusual environments: without `/proc`, as PID 1, with a suspended agent or a full pipe.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::Write as _;
 use std::os::fd::OwnedFd;
-use std::os::unix::net::{UnixListener, UnixStream};
+use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
@@ -271,47 +271,4 @@ fn single_voter_grants_locks_without_delay_after_a_clean_restart() {
     drop(one);
     let after_crash = messages(&Agent::start_with_args(dir.path(), "one", &[], &options));
     assert_eq!(after_crash.matches(reason).count(), 1, "{after_crash}");
-}
-
-#[test]
-fn client_suggests_an_upgrade_when_the_agent_lacks_a_lock_option() {
-    for option in ["--min-hold", "--ttl"] {
-        let message = refusal_by_earlier_agent(option);
-        assert!(message.contains(&format!("{option}; upgrade and restart the agent")), "{message}");
-    }
-}
-
-#[test]
-fn client_keeps_its_options_when_the_agent_lacks_only_stops_on_close() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let control = dir.path().join("old.sock");
-    let listener = UnixListener::bind(&control).expect("bound");
-    listener.set_nonblocking(true).expect("set");
-    let _client =
-        spawn(crate::support::bruit().args(["lock", "job", "--ttl", "3s", "--control"]).arg(&control));
-
-    let refuse = |text: &str| {
-        let (mut stream, _) = wait_until("a connection", || listener.accept().ok());
-        let mut request = String::new();
-        BufReader::new(&stream).read_line(&mut request).expect("a request");
-        writeln!(stream, r#"{{"refused":"{text}"}}"#).expect("sent");
-        request
-    };
-    let first = refuse("cannot read the request: unknown field `stops_on_close`");
-    assert_eq!(refuse("stopping").replace('}', r#","stops_on_close":true}"#), first);
-}
-
-fn refusal_by_earlier_agent(option: &str) -> String {
-    let dir = tempfile::tempdir().expect("a directory");
-    let control = dir.path().join("old.sock");
-    let listener = UnixListener::bind(&control).expect("bound");
-    let mut client = crate::support::bruit();
-    client.args(["lock", "job", option, "3s", "--control"]).arg(&control).stderr(Stdio::piped());
-    let client = client.spawn().expect("the process runs");
-
-    let (mut stream, _) = listener.accept().expect("a client");
-    BufReader::new(&stream).read_line(&mut String::new()).expect("a request");
-    writeln!(stream, r#"{{"refused":"cannot read the request: unknown field `accept`"}}"#).expect("sent");
-    let output = client.wait_with_output().expect("the process exits");
-    String::from_utf8_lossy(&output.stderr).into_owned()
 }

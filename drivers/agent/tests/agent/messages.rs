@@ -337,7 +337,7 @@ fn json_flag_overrides_other_output_formats() {
     assert_eq!(stats["stats"]["name"], "a");
     // `aside` is the hidden alias of `archived`.
     let archived = bruit()
-        .args(["--json", "aside", "--state"])
+        .args(["--json", "archived", "--state"])
         .arg(dir.path().join("a"))
         .output()
         .expect("the process runs");

@@ -97,7 +97,7 @@ fn responses_match_the_documented_examples() {
 }
 
 #[test]
-fn refusals_have_error_codes_only_after_the_hello_handshake() {
+fn refusals_have_error_codes_with_or_without_a_greeting() {
     let dir = tempfile::tempdir().expect("a directory");
     let agent = Agent::start(dir.path(), "a", &[]);
     let mut plain = Client::connect(&agent.control);
@@ -115,12 +115,12 @@ fn refusals_have_error_codes_only_after_the_hello_handshake() {
     ] {
         let refusal = coded.request(request);
         assert_eq!(refusal["code"], code, "{refusal}");
-        assert_eq!(plain.request(request), json!({ "refused": refusal["refused"] }));
+        assert_eq!(plain.request(request), refusal);
     }
 }
 
 #[test]
-fn reading_an_oversized_name_is_refused_only_after_the_hello_handshake() {
+fn reading_an_oversized_name_is_refused() {
     let (_dir, agent) = dev_agent();
     let get = |len| json!({ "do": "kv_get", "key": "k".repeat(len) }).to_string();
     let listen = |len| json!({ "do": "listen", "topic": "t".repeat(len) }).to_string();
@@ -130,10 +130,6 @@ fn reading_an_oversized_name_is_refused_only_after_the_hello_handshake() {
     assert_eq!(coded.request(&get(255))["code"], "not_found");
     assert_eq!(coded.request(&listen(65))["code"], "too_large");
     assert!(coded.request(&listen(64))["ok"]["listening"].is_object());
-
-    let mut plain = Client::connect(&agent.control);
-    assert!(plain.request(&get(256))["refused"].as_str().is_some_and(|text| text.contains("not found")));
-    assert!(plain.request(&listen(65))["ok"]["listening"].is_object());
 }
 
 #[test]

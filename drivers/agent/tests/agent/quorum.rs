@@ -75,8 +75,7 @@ fn permanent_leave_removes_the_member_from_the_voters() {
     assert!(left.contains("b is no longer a voter"), "{left}");
     assert_eq!((b.wait_exit(), voters()), (Some(0), [true, false, false]));
 
-    // `--for-good` is the hidden alias of `--permanent`.
-    let last = a.cli(&["leave", "--for-good"]);
+    let last = a.cli(&["leave", "--permanent"]);
     let text = String::from_utf8_lossy(&last.stderr);
     assert!(last.status.code() == Some(1) && text.contains("this member is the only voter"), "{text}");
 }

@@ -131,8 +131,8 @@ fn a_backup_with_an_oversized_entry_imports_nothing() {
 #[test]
 fn losing_the_agent_is_an_unknown_outcome_only_after_a_write_was_sent() {
     let handshake = [
+        json!({ "ok": { "hello": { "protocol": 3, "version": env!("CARGO_PKG_VERSION") } } }),
         json!({ "ok": { "register_timeout": { "timeout_ms": 1 } } }),
-        json!({ "ok": { "hello": { "protocol": 1, "version": "" } } }),
     ];
     assert_outcome(&against_fake_agent(&["put", "k", "v"], &handshake), 5, "outcome unknown");
     assert_outcome(&against_fake_agent(&["put", "k", "v"], &[]), 2, "closed the connection");
@@ -140,12 +140,13 @@ fn losing_the_agent_is_an_unknown_outcome_only_after_a_write_was_sent() {
 }
 
 #[test]
-fn an_agent_without_registers_is_reported_as_too_old() {
-    let refusal = json!({ "refused": "cannot read the request: unknown variant `register_timeout`" });
+fn an_agent_of_another_release_is_named() {
+    let greeting = json!({ "ok": { "hello": { "protocol": 3, "version": "0.1.10" } } });
+    let refusal = json!({ "code": "invalid_request", "refused": "cannot read the request" });
     assert_outcome(
-        &against_fake_agent(&["get", "k"], &[refusal]),
+        &against_fake_agent(&["get", "k"], &[greeting, refusal]),
         1,
-        "does not support registers; upgrade it",
+        "the agent runs bruit 0.1.10",
     );
 }
 

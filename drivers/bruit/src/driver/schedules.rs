@@ -1,7 +1,7 @@
 //! The schedules that a member exports as metrics.
 //!
 //! The leader exports every stored record, so that an alert needs no living holder. A holder also exports its
-//! own, because the leader may run an earlier release.
+//! own, because the leader may export no metrics.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};

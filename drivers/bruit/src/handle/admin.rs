@@ -136,8 +136,8 @@ macro_rules! admin_methods {
             Ok(version)
         }
 
-        /// Returns the leader's report of the registers, with each voter's copy. Without a leader, or with one of
-        /// a release before 0.1.5, returns this member's own report.
+        /// Returns the leader's report of the registers, with each voter's copy. Without a leader,
+        /// returns this member's own report.
         ///
         /// # Errors
         ///

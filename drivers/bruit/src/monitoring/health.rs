@@ -34,9 +34,8 @@ const STUCK_AFTER: Duration = ShardRequest::TIMEOUT;
 /// The maximum number of peers that a warning's message names.
 const NAMED_PEERS_MAX: usize = 3;
 
-/// The prefix of the warning that too few of the `--voters` are alive to create the first roster. The text
-/// must not change, because `bruit status --check` matches it if the client or the agent predates 0.1.6.
-pub const NO_VOTERS_YET: &str = "there are no voters yet";
+/// The prefix of the warning that too few of the `--voters` are alive to create the first roster.
+const NO_VOTERS_YET: &str = "there are no voters yet";
 
 /// The remedy for voters whose roster no majority confirms.
 pub const UNCONFIRMED_REMEDY: &str = "check that all voters run and reach each other. Only if half or more of \
@@ -356,7 +355,7 @@ pub fn voters(node: &Node, names: &[String]) -> Option<HealthWarning> {
 }
 
 /// Returns a warning if this voter grants leases, but its roster was made as if it did not. An earlier release
-/// can force such a roster.
+/// may have stored such a roster.
 fn roster_without_leases(node: &Node) -> Option<HealthWarning> {
     let is_unleased = node.quorum().roster().is_some_and(|roster| !roster.leased);
     let grants_leases = node.config().election.mode == ElectionMode::Lease && node.quorum().votes(node.id());

@@ -71,28 +71,17 @@ pub struct Spelling {
     pub warnings: Vec<String>,
     /// A flawed list of voters, and the error if it is needed to create the first roster.
     flawed_voters: Option<(Vec<String>, String)>,
-    /// Whether a program can still replace the values, with the setters of its builder.
-    is_for_library: bool,
 }
 
 impl Spelling {
-    pub(crate) fn for_library() -> Self {
-        Self { is_for_library: true, ..Self::default() }
-    }
-
     /// Checks a value of the option that `variable` sets. Messages start with `source`: the variable, flag or
     /// line that has supplied the value.
     pub fn check(&mut self, variable: &str, source: &str, value: impl AsRef<OsStr>) -> Result<(), String> {
         let value = value.as_ref();
         let text = value.to_string_lossy();
         let kind = Kind::of(variable);
-        let other_flaw = kind.find_flaw(&text);
         let inner_variable = Flaw::inner_variable(&text).filter(|_| kind != Kind::Verbatim);
-        let Some(flaw) = other_flaw.or(inner_variable) else { return Ok(()) };
-
-        // Release 0.1.5 starts with a variable inside a path or a seed, and inside an address that it does not use.
-        let may_be_unused = self.is_for_library && variable == "BRUIT_BIND";
-        let was_accepted = other_flaw.is_none() && (kind != Kind::Syntax || may_be_unused);
+        let Some(flaw) = kind.find_flaw(&text).or(inner_variable) else { return Ok(()) };
 
         // A key is sometimes passed in place of its file.
         let shown = if variable == FILE_VARIABLE { String::new() } else { format!(": {}", harmless(&text)) };
@@ -101,19 +90,16 @@ impl Spelling {
         };
 
         let warning = match kind {
-            Kind::Syntax | Kind::Seeds if was_accepted => message("the value", ", and is used as it is", ""),
             Kind::Syntax => return Err(message("the value", "", "")),
             // A list that is split at whitespace can be valid despite a `#`.
             Kind::Seeds if flaw != Flaw::Comment => return Err(message("the value", "", "")),
-            Kind::Path if !was_accepted && !Path::new(value).exists() => {
+            Kind::Path if !Path::new(value).exists() => {
                 let advice = ", or create the path first if it is intended";
                 return Err(message("the path", " and does not exist", advice));
             }
             Kind::Path => {
                 let advice = " after you have stopped this member and moved the files to the intended path";
-                let consequence =
-                    if was_accepted { ", and is used as it is" } else { ", but is used because it exists" };
-                message("the path", consequence, advice)
+                message("the path", ", but is used because it exists", advice)
             }
             Kind::Voters => {
                 let consequence = ", so it cannot create the first roster";
@@ -196,20 +182,24 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_inside_a_value_is_an_error_only_where_it_never_worked() {
+    fn a_variable_inside_a_value_is_refused_or_causes_a_warning() {
         for (variable, value) in [
-            ("BRUIT_STATE", "/no/${APP}/state"),
             ("BRUIT_CONTROL", "/run/$(POD_NAME).sock"),
             ("BRUIT_CLUSTER", "orders-${STAGE}"),
             ("BRUIT_NAME", "$(hostname)"),
             ("BRUIT_TAG", "role=${ROLE}"),
-            ("BRUIT_JOIN", "a:7946,${SEED}:7946"),
         ] {
             let warnings = check(variable, value).expect(value);
             assert!(matches!(&warnings[..], [only] if only.contains("unexpanded variable")), "{warnings:?}");
         }
 
-        assert!(check("BRUIT_BIND", "$(POD_IP):7946").is_err_and(|error| error.contains("unexpanded")));
+        for (variable, value) in [
+            ("BRUIT_BIND", "$(POD_IP):7946"),
+            ("BRUIT_STATE", "/no/${APP}/state"),
+            ("BRUIT_JOIN", "a:7946,${SEED}:7946"),
+        ] {
+            assert!(check(variable, value).is_err_and(|error| error.contains("unexpanded")), "{value}");
+        }
         assert_eq!(check("BRUIT_ON_EVENT", "echo ${BRUIT_EVENT}"), Ok(Vec::new()));
     }
 

@@ -82,7 +82,7 @@ impl Setup {
         variables.reject_unsupported()?;
 
         // `BRUIT_DEV` decides which defaults apply, so it is checked before the others.
-        let mut spelling = Spelling::for_library();
+        let mut spelling = Spelling::default();
         variables.check_spelling("BRUIT_DEV", &mut spelling)?;
         let is_dev = variables.switch("BRUIT_DEV")?;
         if is_dev {

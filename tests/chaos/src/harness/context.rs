@@ -134,11 +134,6 @@ impl Context {
         monotonic() - self.origin
     }
 
-    /// Returns whether the load includes the counter. The `--other` binary may not support registers.
-    pub(super) fn uses_registers(&self) -> bool {
-        self.other.is_none()
-    }
-
     pub(super) fn agent_ids(&self) -> impl Iterator<Item = AgentId> + use<> {
         (0..self.agents).map(AgentId)
     }

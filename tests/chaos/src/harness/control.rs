@@ -51,8 +51,15 @@ impl Connection {
 
     /// Returns the whole next response, even if it is a refusal.
     pub(super) fn read_any(&mut self) -> io::Result<Value> {
-        let mut line = String::new();
-        self.0.read_line(&mut line)?;
-        Ok(serde_json::from_str(&line)?)
+        loop {
+            let mut line = String::new();
+            self.0.read_line(&mut line)?;
+
+            // An administrative request reports what it waits for.
+            let response: Value = serde_json::from_str(&line)?;
+            if response["ok"]["note"].is_null() {
+                return Ok(response);
+            }
+        }
     }
 }

@@ -26,10 +26,6 @@ static NEXT_WRITE: AtomicU64 = AtomicU64::new(0);
 
 /// Takes the lock, and increments the counter a few times.
 pub(super) fn increment_under_lock(context: &Context, agent: AgentId, random: &mut Random) -> io::Result<()> {
-    if !context.uses_registers() {
-        return Ok(());
-    }
-
     let request = json!({"do": "lock", "name": NAME, "try": false});
     let mut connection = control::send(context, agent, &request, Some(context.limits.progress))?;
     let fence = loop {

@@ -143,9 +143,7 @@ impl Worker {
     }
 
     fn read_counter(&mut self) -> io::Result<()> {
-        if self.context.uses_registers() {
-            counter::read_unfenced(&self.context, self.agent)?;
-        }
+        counter::read_unfenced(&self.context, self.agent)?;
         Ok(())
     }
 
@@ -208,8 +206,8 @@ impl Worker {
         let mut request =
             json!({"name": "echo", "payload": payload, "zone": "", "tags": {}, "within_ms": QUERY_WITHIN_MS});
 
-        // Half of the queries are direct queries, except with `--other`, whose binary may not support them.
-        if self.context.other.is_none() && started.as_micros().is_multiple_of(2) {
+        // Half of the queries are direct queries.
+        if started.as_micros().is_multiple_of(2) {
             let members: Vec<String> = self.context.agent_ids().map(|agent| agent.to_string()).collect();
             request = json!({"do": "query_to", "members": members, "query": request});
         } else {
@@ -261,8 +259,6 @@ impl Worker {
 
         let mut command = Command::new(binary);
         command.args(["lock", name, "--control"]).arg(context.path(agent, "sock"));
-        // An earlier release has no --ttl.
-        let ttl = if *binary == context.bruit { ttl } else { None };
         command.args(ttl.map(|ttl| format!("--ttl={}ms", ttl.as_millis())));
         command.arg("--").arg(&context.program).arg("job").arg(&context.dir);
         command.args([agent.0.to_string(), hold.as_millis().to_string()]);

@@ -1,6 +1,5 @@
 //! The members' settings that vary with the seed.
 
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{fmt, fs, io};
@@ -71,8 +70,8 @@ impl Settings {
         Ok(())
     }
 
-    /// Adds the options for an agent that runs `binary`.
-    pub(super) fn configure(self, context: &Context, id: AgentId, binary: &Path, agent: &mut Command) {
+    /// Adds the options of an agent.
+    pub(super) fn configure(self, context: &Context, id: AgentId, agent: &mut Command) {
         if self.is_encrypted {
             agent.arg("--keyring").arg(context.dir.join(KEY_FILE));
         }
@@ -82,8 +81,7 @@ impl Settings {
         if self.persistence == Persistence::All || self.persistence == Persistence::Most && id.0 % 3 != 1 {
             agent.arg("--persistent-voters");
         }
-        // Only the binary under test gets the lease term, because an earlier release rejects that setting.
-        if self.lease_term.is_some() && binary == context.bruit {
+        if self.lease_term.is_some() {
             agent.arg("--config").arg(context.dir.join(CONFIG_FILE));
         }
     }

@@ -29,7 +29,7 @@ fn name(dir: &Path) -> String {
     fs::read_to_string(dir.join(NAME_FILE)).expect("the run has recorded its transport")
 }
 
-/// Adds no option for UDP, because earlier releases would refuse it.
+/// Adds no option for UDP, which is the default.
 pub(super) fn configure_agent(agent: &mut Command, dir: &Path) {
     let name = name(dir);
     if name != "udp" {

@@ -111,9 +111,7 @@ impl Worker {
 
         let context = &self.context;
         let agent = self.agent;
-        if context.uses_registers() {
-            fs::create_dir_all(context.dir.join(scheduled::FOLDER))?;
-        }
+        fs::create_dir_all(context.dir.join(scheduled::FOLDER))?;
 
         let log = open_log(&context.path(agent, "worker.log"))?;
         let mut command = network.command(context, agent, context.program.as_os_str());

@@ -25,7 +25,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Connects to the agent. An agent that is too old or unresponsive fails here, before any write is sent.
+    /// Connects to the agent. An unresponsive agent fails here, before any write is sent.
     pub(crate) fn open(control: Option<PathBuf>) -> Result<Self, Failure> {
         let stream = connect(control)?;
         let exchange = |request| Agent::send(&stream, &request)?.reply(Some(RESPONSE_TIMEOUT));
@@ -33,7 +33,6 @@ impl Session {
         let Reply::RegisterTimeout { timeout_ms } = exchange(Request::RegisterTimeout {})? else {
             return Err(unexpected_reply());
         };
-        exchange(Request::Hello {})?;
         Ok(Self { stream, request_timeout: Duration::from_millis(timeout_ms) })
     }
 

@@ -88,6 +88,6 @@ impl<'a> Operation<'a> {
             self.caller.note(format!("waiting: {reason}"));
             self.reported = Some(reason);
         }
-        if self.caller.has_cancelled() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if !self.caller.is_connected() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 }

@@ -1,6 +1,6 @@
 //! One connection to the control socket, served by its own thread. Every request on it gets a response.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::io::{self, BufRead as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use rustix::net::{RecvFlags, SendFlags, recv, send};
 
 use super::capacity::{Capacity, SUBSCRIPTIONS_MAX};
 use crate::base::paths::ignore_disconnect;
-use crate::protocol::refusal::{Code, Refusal, RefusalFormat};
-use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Reply, Request, Response};
+use crate::protocol::refusal::{Code, Refusal};
+use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Reply, Response};
 
 /// A caller that sends no request for this time is disconnected.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,12 +30,11 @@ const READ_BYTES: usize = 8 * 1_024;
 pub(crate) struct Connection {
     pub(crate) stream: UnixStream,
     pub(crate) unread: Vec<u8>,
-    pub(crate) format: RefusalFormat,
 }
 
 impl Connection {
     pub(super) const fn new(stream: UnixStream) -> Self {
-        Self { stream, unread: Vec::new(), format: RefusalFormat::TextOnly }
+        Self { stream, unread: Vec::new() }
     }
 }
 
@@ -44,24 +43,16 @@ impl Connection {
 pub(crate) struct Caller<'a> {
     stream: UnixStream,
     unread: RefCell<Vec<u8>>,
-    format: Cell<RefusalFormat>,
-    takes_notes: Cell<bool>,
     capacity: &'a Capacity,
 }
 
 impl<'a> Caller<'a> {
-    pub(super) fn new(Connection { stream, unread, format }: Connection, capacity: &'a Capacity) -> Self {
-        Self {
-            stream,
-            unread: RefCell::new(unread),
-            format: Cell::new(format),
-            takes_notes: Cell::new(false),
-            capacity,
-        }
+    pub(super) fn new(Connection { stream, unread }: Connection, capacity: &'a Capacity) -> Self {
+        Self { stream, unread: RefCell::new(unread), capacity }
     }
 
     pub(super) fn into_connection(self) -> Connection {
-        Connection { stream: self.stream, unread: self.unread.into_inner(), format: self.format.get() }
+        Connection { stream: self.stream, unread: self.unread.into_inner() }
     }
 
     pub(super) fn set_timeouts(&self) -> io::Result<()> {
@@ -119,26 +110,11 @@ impl<'a> Caller<'a> {
     /// send buffer is still empty.
     pub(super) fn refuse(self, text: String) {
         let _ = self.read(RecvFlags::DONTWAIT);
-        let first = self.take_line(0).unwrap_or_default();
-        if matches!(serde_json::from_slice(&first), Ok(Request::Hello {})) {
-            self.enable_codes();
-        }
-
         let _ = self.send(&Response::Refused(Refusal::new(Code::Overloaded, text)));
     }
 
-    /// Adds an error code to all later refusals on this connection.
-    pub(crate) fn enable_codes(&self) {
-        self.format.set(RefusalFormat::WithCode);
-    }
-
-    /// Returns whether the client has sent `hello`, which opts in to the documented protocol.
-    pub(crate) fn has_sent_hello(&self) -> bool {
-        self.format.get() == RefusalFormat::WithCode
-    }
-
     pub(super) fn send(&self, response: &Response) -> io::Result<()> {
-        (&self.stream).write_all(&response.to_line(self.format.get()))
+        (&self.stream).write_all(&response.to_line())
     }
 
     /// Sends an intermediate reply to the current request.
@@ -146,21 +122,9 @@ impl<'a> Caller<'a> {
         self.send(&Response::Ok(reply))
     }
 
-    pub(crate) fn enable_notes(&self) {
-        self.takes_notes.set(true);
-    }
-
-    /// Sends a line for the user, unless the client would mistake it for the result.
+    /// Sends a line for the user, before the result of an administrative request.
     pub(crate) fn note(&self, text: String) {
-        if self.takes_notes.get() {
-            let _ = self.reply(Reply::Note { text });
-        }
-    }
-
-    /// Returns whether the user has interrupted the request. A client without notes may have closed only its
-    /// sending side, and still wait.
-    pub(crate) fn has_cancelled(&self) -> bool {
-        self.takes_notes.get() && !self.is_connected()
+        let _ = self.reply(Reply::Note { text });
     }
 
     /// Dedicates the connection to an endless stream of replies.

@@ -10,7 +10,7 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::member::control::{Connection, IDLE_TIMEOUT, Resume};
-use crate::protocol::refusal::{Refusal, RefusalFormat};
+use crate::protocol::refusal::Refusal;
 use crate::protocol::{Reply, Request, Response};
 
 /// The maximum size of a request on a connection that is dedicated to a lock. Valid requests are only a few
@@ -37,7 +37,6 @@ pub(super) struct Client {
     open: Option<(UnixStream, Resume)>,
     unread: Vec<u8>,
     unsent: Vec<u8>,
-    format: RefusalFormat,
     changes: watch::Receiver<()>,
     /// Counts the connection against the limit on lock clients.
     pub(super) permit: Option<OwnedSemaphorePermit>,
@@ -49,13 +48,12 @@ impl Client {
         changes: watch::Receiver<()>,
         resume: Resume,
     ) -> io::Result<Self> {
-        let Connection { stream, unread, format } = connection;
+        let Connection { stream, unread } = connection;
         stream.set_nonblocking(true)?;
         Ok(Self {
             open: Some((UnixStream::from_std(stream)?, resume)),
             unread,
             unsent: Vec::new(),
-            format,
             changes,
             permit: None,
         })
@@ -68,7 +66,7 @@ impl Client {
     /// Sends a response, or queues it if the client does not read.
     pub(super) fn send(&mut self, response: &Response) {
         let Some((stream, _)) = &self.open else { return };
-        self.unsent.extend(response.to_line(self.format));
+        self.unsent.extend(response.to_line());
         // Write to the socket directly, because Tokio may not know yet that a new socket is writable.
         let written = rustix::io::write(stream, &self.unsent).unwrap_or(0);
         self.unsent.drain(..written);
@@ -190,7 +188,6 @@ impl Client {
             open: self.open.take(),
             unread: std::mem::take(&mut self.unread),
             unsent: std::mem::take(&mut self.unsent),
-            format: self.format,
             changes: watch::channel(()).1,
             permit: self.permit.take(),
         };
@@ -204,7 +201,7 @@ impl Client {
                 && let Some((stream, resume)) = detached.open
                 && let Ok(stream) = stream.into_std()
             {
-                resume(Connection { stream, unread: detached.unread, format: detached.format });
+                resume(Connection { stream, unread: detached.unread });
             }
             drop(detached.permit);
         });

@@ -1,5 +1,5 @@
-//! Process groups registered by clients of release 0.1.1, and by clients on systems without a subreaper or
-//! `/proc`. If such a client disconnects, the agent keeps its lock while the group exists.
+//! Process groups registered by clients on systems without a subreaper or `/proc`.
+//! If such a client disconnects, the agent keeps its lock while the group exists.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

@@ -90,8 +90,7 @@ impl Obstacle {
             }
             _ => {
                 let reason = format!(
-                    "no response from the leader {leader}: check the link with `bruit ping {leader}`, and its \
-                     release with `bruit info` on that host (0.1.0 has no locks)"
+                    "no response from the leader {leader}: check the link with `bruit ping {leader}`"
                 );
                 Self::new(Kind::NoResponse, reason)
             }

@@ -98,9 +98,6 @@ macro_rules! shard_methods {
         /// unordered. If a future is dropped, its request is [cancelled](crate::Request::is_cancelled), but a task
         /// may already have taken it.
         ///
-        /// With a member of release 0.1.4 at either end or in between, the limits are 900 and 1,024 bytes, and 8
-        /// requests in flight to one owner.
-        ///
         /// Outgoing requests, incoming requests, responses and partial messages each have 16 MiB of memory,
         /// of which one shard or peer gets at most half. With `Config::small`, each has 32 KiB, and a request
         /// or response has at most 4 KiB. All requests to one owner share a path, so a burst of large

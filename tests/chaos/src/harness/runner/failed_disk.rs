@@ -12,10 +12,6 @@ use crate::oracle::{AgentId, Change, Event, VOTERS};
 impl Runner {
     /// Fails the leader's disk, and moves the leadership away from that voter and then back to it.
     pub(super) fn failed_disk_phase(&mut self, round: u64) -> io::Result<()> {
-        if !self.context.uses_registers() {
-            return Ok(());
-        }
-
         let is_full = self.context.seed.wrapping_add(round).is_multiple_of(2);
         let failure = if is_full { DiskFailure::Full } else { DiskFailure::Hung };
         let voter = self.leader().unwrap_or(AgentId(0));

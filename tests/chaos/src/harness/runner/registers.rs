@@ -17,20 +17,13 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 impl Runner {
     /// Waits for a limited time until the registers have admitted all voters, and returns whether they have.
     pub(super) fn wait_for_replicas(&mut self) -> io::Result<bool> {
-        if !self.context.uses_registers() {
-            return Ok(true);
-        }
         self.require("the registers did not admit all voters", |runner| {
             runner.admitted_versions().len() == VOTERS
         })
     }
 
-    /// Requires that `bruit can-stop` passes on an agent of a healthy cluster. Another release may lack it.
+    /// Requires that `bruit can-stop` passes on an agent of a healthy cluster.
     pub(super) fn wait_for_stop_check(&mut self, agent: AgentId) -> io::Result<()> {
-        if !self.context.uses_registers() {
-            return Ok(());
-        }
-
         let request = json!({"do": "can_stop", "within_ms": 2_000});
         let passes = |runner: &Self| control::call(&runner.context, agent, &request, STATUS_TIMEOUT).is_ok();
         self.require("the stop check did not pass", passes).map(drop)
@@ -40,30 +33,22 @@ impl Runner {
     pub(super) fn wipe_and_recover(&mut self, voters: &[AgentId], downtime: Duration) -> io::Result<()> {
         // A recovery may lose the writes that only the wiped voters had. Ensure that there are none, so that
         // the oracle needs no excuse for a lost increment.
-        if self.context.uses_registers() {
-            self.suspend_increments()?;
-            self.require("the replicas did not catch up", |runner| {
-                let versions = runner.admitted_versions();
-                versions.len() == VOTERS && versions.iter().all(|version| *version == versions[0])
-            })?;
-        }
+        self.suspend_increments()?;
+        self.require("the replicas did not catch up", |runner| {
+            let versions = runner.admitted_versions();
+            versions.len() == VOTERS && versions.iter().all(|version| *version == versions[0])
+        })?;
 
         for voter in voters {
             self.agents[voter.0].wipe(downtime)?;
         }
-        if self.context.uses_registers() {
-            self.wait_for_recovery()?;
-            self.require("the registers were not recovered", Self::try_recover)?;
-            lock(&self.context.increments).is_suspended = false;
-        }
+        self.wait_for_recovery()?;
+        self.require("the registers were not recovered", Self::try_recover)?;
+        lock(&self.context.increments).is_suspended = false;
         self.wait_until_healthy().map(drop)
     }
 
     pub(super) fn check_final_counter(&mut self) -> io::Result<()> {
-        if !self.context.uses_registers() {
-            return Ok(());
-        }
-
         self.suspend_increments()?;
         let number = Cell::new(None);
         self.wait_until(self.context.limits.progress, |runner| {

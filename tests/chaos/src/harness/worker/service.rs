@@ -1,6 +1,6 @@
 //! A sharded service that holds its shards, and answers their requests.
 //!
-//! It uses no registers, so it also runs with voters of an earlier release. Its work starts as soon as it
+//! It uses no registers. Its work starts as soon as it
 //! gains a shard, so no round trip can hide an overlap with the previous owner.
 
 use std::error::Error;
