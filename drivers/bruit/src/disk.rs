@@ -3,5 +3,6 @@
 pub(crate) mod directory;
 pub mod journal;
 pub(crate) mod keyring;
+mod migrations;
 pub mod state;
 pub(crate) mod writer;

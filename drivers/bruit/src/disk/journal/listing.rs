@@ -1,6 +1,7 @@
 //! Lists the events of a segment that another version wrote. The events are not replayed, because that
 //! version may behave differently.
 
+use std::borrow::Cow;
 use std::path::PathBuf;
 
 use bruit_core::{Event, Time};
@@ -9,9 +10,7 @@ use super::CRATE_VERSION;
 use super::error::JournalError;
 use super::frames::Frames;
 use super::record::EventRecord;
-
-/// Commands with this variant index or a higher one were renumbered after version 0.1.0.
-const FIRST_RENUMBERED_COMMAND: u8 = 12;
+use crate::disk::migrations;
 
 /// An event from a segment that another version wrote. It was read, but not replayed.
 #[derive(Debug)]
@@ -139,19 +138,16 @@ fn entry<'a>(segment: u32, number: u64, body: &'a [u8], version: &str) -> Entry<
     Entry { segment, number, now: Some(now), event: event(rest, version) }
 }
 
-/// Decodes an event that `version` wrote. If 0.1.0 wrote it, a command index of [`FIRST_RENUMBERED_COMMAND`]
-/// or more is one lower than in this version.
+/// Decodes an event that `version` wrote.
 fn event<'a>(bytes: &'a [u8], version: &str) -> Option<Event<'a>> {
-    let (event, rest) = match bytes {
-        // 2 and 6 are the indices of `EventRecord::Command` and `EventRecord::ScopedCommand`.
-        [2 | 6, command, ..] if version == "0.1.0" && *command >= FIRST_RENUMBERED_COMMAND => {
-            let mut renumbered = bytes.to_vec();
-            renumbered[1] += 1;
-            let (event, rest) = postcard::take_from_bytes::<EventRecord<'_>>(&renumbered).ok()?;
+    let (event, rest) = match migrations::journal_event(bytes, version) {
+        // Only commands are converted, and they borrow nothing.
+        Cow::Owned(converted) => {
+            let (event, rest) = postcard::take_from_bytes::<EventRecord<'_>>(&converted).ok()?;
             let Event::Command(command) = event.into_event() else { return None };
             (Event::Command(command), rest.len())
         }
-        _ => {
+        Cow::Borrowed(bytes) => {
             let (event, rest) = postcard::take_from_bytes::<EventRecord<'_>>(bytes).ok()?;
             (event.into_event(), rest.len())
         }

@@ -13,6 +13,8 @@ use std::hash::{BuildHasher, RandomState};
 
 use bruit_core::{NodeId, Slot, state_file};
 
+use crate::disk::migrations::PlainWal;
+
 use super::CRC;
 
 const SLOT: Slot = Slot::RegistersLog;
@@ -176,25 +178,14 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Reads the format of release 0.1.3, in which each record is a `u32` length and the slot's whole file.
     fn read_legacy(wal: &'a [u8]) -> Self {
-        let record_at = |offset: usize| {
-            let start = offset + size_of::<u32>();
-            let (owner, content, end) = state_file_at(wal, start)?;
-            (length_at(wal, offset)? == end - start).then_some((owner, content, end))
-        };
-        let mut records: Vec<_> = std::iter::successors(record_at(0), |(.., end)| record_at(*end)).collect();
-        let readable = records.last().map_or(0, |(.., end)| *end);
-
-        // This format has no salt. After damage, trust only a record that ends with the file.
-        records.extend((readable..wal.len()).filter_map(record_at).find(|(.., end)| *end == wal.len()));
-
-        let Some((owner, content, _)) = records.last() else { return Self::default() };
+        let PlainWal { records, is_intact } = PlainWal::read(wal);
+        let Some((owner, content)) = records.last() else { return Self::default() };
         Self {
-            condition: if readable == wal.len() { Condition::Intact } else { Condition::Doubtful },
+            condition: if is_intact { Condition::Intact } else { Condition::Doubtful },
             owner: Some(*owner),
             is_legacy: true,
-            versions: records.iter().map(|(_, content, _)| *content).collect(),
+            versions: records.iter().map(|(_, content)| *content).collect(),
             content: content.to_vec(),
             stranded: Vec::new(),
         }
