@@ -11,8 +11,8 @@ use std::path::Path;
 
 use bruit_core::broadcast::{Order, PersistSeen};
 use bruit_core::{BroadcastConfig, Config, Node, Time};
+use bruit_sim::faults::Generator;
 use bruit_sim::faults::trial::{self, Verdict};
-use bruit_sim::faults::{Generator, Plans};
 use bruit_sim::{Index, Memory, NetworkConfig, Op, Partition, Random, Release, Sim, Violation};
 
 use crate::support::{Checked, Notices, indices, link, millis, secs};
@@ -152,13 +152,13 @@ fn broadcast_traces_match_their_golden_hashes() -> Checked {
 /// The seeds whose trace hashes are stored as golden values. Together, their fault plans contain every kind
 /// of operation that can be generated. Most plans use few members, to keep the test fast.
 const PINNED_SEEDS: [(Generator, &[u64]); 11] = [
-    (Generator::Only(Plans::Basic), &[13, 15, 32]),
-    (Generator::Only(Plans::Wide), &[3, 106, 140]),
-    (Generator::Only(Plans::Elections), &[48]),
-    (Generator::Only(Plans::Lives), &[15, 78]),
-    (Generator::Only(Plans::Roads), &[64, 114, 117]),
-    (Generator::Only(Plans::Store), &[54]),
-    (Generator::Only(Plans::Locks), &[64]),
+    (Generator::Basic, &[13, 15, 32]),
+    (Generator::Wide, &[3, 106, 140]),
+    (Generator::Elections, &[48]),
+    (Generator::Generations, &[15, 78]),
+    (Generator::Topology, &[64, 114, 117]),
+    (Generator::Store, &[54]),
+    (Generator::Locks, &[64]),
     (Generator::Mixed, &[67, 81, 113, 182, 197, 309, 330]),
     (Generator::Restarts, &[8, 15]),
     (Generator::Procedures, &[0, 2]),

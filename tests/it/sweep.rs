@@ -8,7 +8,7 @@ use std::sync::Mutex;
 use std::thread;
 
 use bruit_sim::faults::trial::{self, Verdict};
-use bruit_sim::faults::{Generator, Kind, Plan, Plans, graded};
+use bruit_sim::faults::{Generator, Kind, Plan, graded};
 use bruit_sim::scenario::{self, Scenario};
 
 /// The seeds of the basic fault plans that are tested here. `bruit-sim sweep` covers other plans and seeds.
@@ -86,7 +86,8 @@ fn generated_basic_plans_pass() {
 #[cfg(any(clippy, not(debug_assertions)))]
 fn every_fault_kind_has_an_effect() {
     let mut missing: std::collections::BTreeSet<Kind> = Kind::all().collect();
-    let plans = [Plans::Wide, Plans::Lives, Plans::Roads, Plans::Store, Plans::Locks];
+    let plans =
+        [Generator::Wide, Generator::Generations, Generator::Topology, Generator::Store, Generator::Locks];
     for (seed, plans) in (0..200).flat_map(|seed| plans.map(|plans| (seed, plans))) {
         let plan = plans.draw(seed);
         if !plan.kinds.iter().any(|kind| missing.contains(kind)) {

@@ -2,9 +2,6 @@
 //!
 //! An error is a message without the option's name, which the caller adds.
 
-#[cfg(feature = "overlay")]
-pub mod overlay;
-
 use std::ffi::OsString;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::{IpAddr, SocketAddr};

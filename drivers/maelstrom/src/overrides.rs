@@ -2,11 +2,9 @@
 
 use std::str::FromStr;
 
-use bruit::internal::options::overlay;
-use bruit_core::Config;
+use bruit_core::{Config, overlay};
 use serde::{Serialize, Serializer};
 use serde_json::Value;
-use toml::Table;
 
 /// The path of a setting and its new value, as JSON or a plain string. Durations are written like `1500ms` or
 /// `2s`.
@@ -40,28 +38,13 @@ impl Serialize for Override {
 pub fn apply(config: &Config, overrides: &[Override]) -> Result<Config, String> {
     let mut config = config.clone();
     for Override { path, value } in overrides {
-        let value = toml::Value::try_from(without_nulls(value.clone()))
-            .map_err(|error| format!("{path}: {error}"))?;
-        let nested = |value, key: &str| toml::Value::from(Table::from_iter([(key.to_owned(), value)]));
-        let patch = path.rsplit('.').fold(value, nested);
-        config = overlay::apply(&config, patch.try_into().expect("a path has at least one key"))?;
+        config = overlay::set(&config, path, value.clone())?;
     }
 
     if !overrides.is_empty() {
         config.validate().map_err(|error| error.to_string())?;
     }
     Ok(config)
-}
-
-/// Removes null fields recursively. JSON uses null for an absent setting, but TOML has no null.
-fn without_nulls(mut value: Value) -> Value {
-    if let Value::Object(settings) = &mut value {
-        settings.retain(|_, value| !value.is_null());
-        for value in settings.values_mut() {
-            *value = without_nulls(value.take());
-        }
-    }
-    value
 }
 
 #[cfg(test)]

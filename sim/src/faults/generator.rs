@@ -5,18 +5,16 @@ use core::str::FromStr;
 
 use super::basic::Size;
 use super::mixed::Focus;
-use super::{Plan, Plans, age, layers, mixed};
+use super::{Kind, Plan, age, basic, layers, mixed, wide};
 
-/// Generates the fault plan of a seed.
+/// Generates the fault plan of a seed. From [`Basic`](Self::Basic) on, the plans focus on one feature, and have no
+/// sustained load, tiny limits or full caches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Generator {
     /// The seed turns each feature, fault and load on or off independently, so that a sweep tests them in
     /// combination.
     #[default]
     Mixed,
-    /// Plans that focus on one feature, without sustained load, tiny limits or full caches.
-    Only(Plans),
     /// [`Mixed`](Self::Mixed) plans with three to five initial members and a lighter load. They have the same
     /// faults, and take less CPU time.
     Small,
@@ -31,6 +29,26 @@ pub enum Generator {
     /// Plans in which members come and go under new names, until small limits have been passed several times.
     /// The faults of a basic plan follow.
     Age,
+    /// Network, process and clock faults, with the settings of a preset.
+    Basic,
+    /// Plans that can contain every kind of fault, in addition to part of the basic plan of the same seed.
+    /// Membership settings vary over their whole valid range.
+    Wide,
+    /// [`Wide`](Self::Wide) plans with a leader election and faults that target the leader.
+    Elections,
+    /// [`Wide`](Self::Wide) plans in which the cluster has several generations. A generation starts when a
+    /// first roster (list of voters) is created. The plans create first rosters on both sides of a partition,
+    /// force rosters, and stop the whole cluster. Members restart with stale or empty disks, or with disks
+    /// from another cluster.
+    Generations,
+    /// Part of a [`Wide`](Self::Wide) plan, in a restricted network topology. Some members cannot reach each
+    /// other at all, and some are unreachable at the addresses that other members know.
+    Topology,
+    /// Part of a [`Wide`](Self::Wide) plan, plus operational faults that put KV data at risk: slow DNS, hosts
+    /// that disappear, and rolling replacement of all members.
+    Store,
+    /// Lease election plans with named locks.
+    Locks,
 }
 
 impl Generator {
@@ -44,52 +62,53 @@ impl Generator {
             Self::Procedures => mixed::procedures::plan(seed),
             Self::Age => age::plan(seed),
             Self::Layers if seed % 2 == 1 => layers::membership_only(Plan::draw(seed)),
-            Self::Layers => [Self::Small, Self::Mixed, Self::Only(Plans::Store)]
+            Self::Layers => [Self::Small, Self::Mixed, Self::Store]
                 .into_iter()
                 .find_map(|generator| layers::without_coordination(generator.plan(seed)))
                 .unwrap_or_else(|| layers::membership_only(Plan::draw(seed))),
-            Self::Only(plans) => plans.draw(seed),
+            Self::Basic => basic::generate(seed),
+            Self::Wide => wide::plan(seed, &[]),
+            Self::Elections => wide::plan(seed, &[Kind::Elections]),
+            Self::Generations => wide::generations(seed),
+            Self::Topology => wide::topology(seed),
+            Self::Store => wide::store(seed),
+            Self::Locks => wide::plan(seed, &[Kind::Elections, Kind::Locks]),
         }
     }
 }
 
-impl From<Plans> for Generator {
-    fn from(plans: Plans) -> Self {
-        Self::Only(plans)
-    }
-}
+/// Each generator with its name on the command line.
+const NAMES: [(Generator, &str); 13] = [
+    (Generator::Mixed, "mixed"),
+    (Generator::Small, "small"),
+    (Generator::Restarts, "restarts"),
+    (Generator::Procedures, "procedures"),
+    (Generator::Age, "age"),
+    (Generator::Layers, "layers"),
+    (Generator::Basic, "basic"),
+    (Generator::Wide, "wide"),
+    (Generator::Elections, "elections"),
+    (Generator::Generations, "generations"),
+    (Generator::Topology, "topology"),
+    (Generator::Store, "store"),
+    (Generator::Locks, "locks"),
+];
 
 impl FromStr for Generator {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match text.to_ascii_lowercase().as_str() {
-            "mixed" => Ok(Self::Mixed),
-            "small" => Ok(Self::Small),
-            "restarts" => Ok(Self::Restarts),
-            "procedures" => Ok(Self::Procedures),
-            "age" => Ok(Self::Age),
-            "layers" => Ok(Self::Layers),
-            _ => text.parse().map(Self::Only).map_err(|_| {
-                format!(
-                    "unknown plans `{text}`; use mixed, small, restarts, procedures, age, layers, basic, wide, \
-                     elections, generations, topology, store or locks"
-                )
-            }),
-        }
+        let found = NAMES.iter().find(|(_, name)| name.eq_ignore_ascii_case(text));
+        found.map(|(generator, _)| *generator).ok_or_else(|| {
+            format!("unknown plans `{text}`; use one of {}", NAMES.map(|(_, name)| name).join(", "))
+        })
     }
 }
 
 impl fmt::Display for Generator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Mixed => f.write_str("mixed"),
-            Self::Small => f.write_str("small"),
-            Self::Restarts => f.write_str("restarts"),
-            Self::Procedures => f.write_str("procedures"),
-            Self::Age => f.write_str("age"),
-            Self::Layers => f.write_str("layers"),
-            Self::Only(plans) => plans.fmt(f),
-        }
+        let (_, name) =
+            NAMES.iter().find(|(generator, _)| generator == self).expect("every generator has a name");
+        f.write_str(name)
     }
 }

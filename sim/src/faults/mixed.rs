@@ -1,6 +1,6 @@
 //! Mixed plans: the seed turns each feature and each stress on or off independently (swarm testing).
 //!
-//! A mixed plan starts as a `Plans::Wide` plan with a random set of features. Its safety phase is then
+//! A mixed plan starts as a `Generator::Wide` plan with a random set of features. Its safety phase is then
 //! extended for long pauses, and its load and broken links continue after healing, where the progress checks
 //! apply.
 

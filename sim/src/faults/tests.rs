@@ -11,9 +11,9 @@ use bruit_core::broadcast::{FirstPhase, Order, PersistSeen, Repair};
 #[test]
 #[ignore = "long"]
 fn generated_plans_are_valid() {
-    let generations = (0..200).map(|seed| Plans::Lives.draw(seed));
-    let topology = (0..200).map(|seed| Plans::Roads.draw(seed));
-    let wide = (0..600).map(|seed| Plans::Wide.draw(seed));
+    let generations = (0..200).map(|seed| Generator::Generations.plan(seed));
+    let topology = (0..200).map(|seed| Generator::Topology.plan(seed));
+    let wide = (0..600).map(|seed| Generator::Wide.plan(seed));
     let mixed = (0..400).flat_map(|seed| {
         [
             Generator::Mixed,
@@ -39,7 +39,7 @@ fn generated_plans_are_valid() {
 #[test]
 fn spawn_times_in_a_plan_are_distinct() {
     for seed in 0..2_000 {
-        let plan = Plans::Wide.draw(seed);
+        let plan = Generator::Wide.plan(seed);
         let spawn_times = plan.acts.iter().filter(|act| act.op.births() > 0).map(|act| act.at);
         let spawn_times: Vec<Duration> = spawn_times.collect();
         assert!(spawn_times.is_sorted_by(|previous, next| previous < next), "seed {seed}: {spawn_times:?}");
@@ -144,9 +144,9 @@ type Feature = (&'static str, fn(&Plan) -> bool);
 #[test]
 fn generators_cover_all_fault_kinds_and_settings() {
     let basic: Vec<Plan> = (0..400).map(Plan::draw).collect();
-    let wide: Vec<Plan> = (0..400).map(|seed| Plans::Wide.draw(seed)).collect();
-    let generations: Vec<Plan> = (0..400).map(|seed| Plans::Lives.draw(seed)).collect();
-    let topology: Vec<Plan> = (0..400).map(|seed| Plans::Roads.draw(seed)).collect();
+    let wide: Vec<Plan> = (0..400).map(|seed| Generator::Wide.plan(seed)).collect();
+    let generations: Vec<Plan> = (0..400).map(|seed| Generator::Generations.plan(seed)).collect();
+    let topology: Vec<Plan> = (0..400).map(|seed| Generator::Topology.plan(seed)).collect();
 
     let all = [
         (&basic, &Kind::BASIC[..]),

@@ -1,4 +1,4 @@
-//! Generates `Plans::Wide`: a subset of the same seed's basic plan, plus the other fault kinds, which use a
+//! Generates `Generator::Wide`: a subset of the same seed's basic plan, plus the other fault kinds, which use a
 //! separate random stream.
 //!
 //! Processes are numbered in spawn order. The generator therefore picks all spawn times first, and only then
@@ -108,7 +108,7 @@ pub(super) fn plan(seed: u64, always: &[Kind]) -> Plan {
 }
 
 /// Picks extra fault kinds from three groups: generations, topology and the KV store. Each group is included
-/// independently. `Plans::Wide` omits these groups.
+/// independently. `Generator::Wide` omits these groups.
 pub(super) fn optional_kinds(seed: u64, random: &mut Random) -> Vec<Kind> {
     let groups = [
         (150_000, generations::kinds(random)),

@@ -12,6 +12,8 @@ pub enum Preset {
     /// `Config::lan`: one data centre.
     #[default]
     Lan,
+    /// `Config::fast`: `lan` with a shorter lease.
+    Fast,
     /// `Config::wan`: across continents.
     Wan,
     /// `Config::memberlist_lan`: the settings of hashicorp/memberlist for one data centre.
@@ -27,6 +29,7 @@ impl Preset {
         match self {
             Self::Local => Config::local(cluster),
             Self::Lan => Config::lan(cluster),
+            Self::Fast => Config::fast(cluster),
             Self::Wan => Config::wan(cluster),
             Self::MemberlistLan => Config::memberlist_lan(cluster),
             Self::MemberlistWan => Config::memberlist_wan(cluster),
