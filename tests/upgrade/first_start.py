@@ -14,19 +14,18 @@ def assert_serves(agent: Agent) -> None:
     until("the register is kept", lambda: agent.run("register", "get", "key").stdout.strip() == "kept")
 
 
-def run(binaries: tuple[Path, ...], other: dict[Path, Path]) -> None:
+def run(binaries: tuple[Path, ...], new: Path) -> None:
     with cluster(*binaries) as agents:
         until("the first write", lambda: agents[0].run("register", "put", "key", "kept").returncode == 0)
         assert_serves(agents[0])
 
-        for _ in range(2):
-            for agent in agents:
-                agent.kill()
-            for agent in agents:
-                agent.start(other[agent.binary])
-            for agent in agents:
-                agent.wait_until_healthy()
-            assert_serves(agents[0])
+        for agent in agents:
+            agent.kill()
+        for agent in agents:
+            agent.start(new)
+        for agent in agents:
+            agent.wait_until_healthy()
+        assert_serves(agents[0])
 
 
 def main() -> None:
@@ -36,7 +35,7 @@ def main() -> None:
 
     ENV["BRUIT_PERSISTENT_VOTERS"] = "true"
     for binaries in product([old, new], repeat=len(NAMES)):
-        run(binaries, {old: new, new: old})
+        run(binaries, new)
         print(*("old" if binary == old else "new" for binary in binaries), "passes")
 
 

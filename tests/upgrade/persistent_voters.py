@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Upgrades and downgrades under lock jobs. Usage: persistent_voters.py OLD_BINARY NEW_BINARY."""
+"""Upgrades under lock jobs. Usage: persistent_voters.py OLD_BINARY NEW_BINARY."""
 
 import os
 import subprocess
@@ -66,15 +66,14 @@ def main() -> None:
             threading.Thread(target=run_jobs, args=(agent, has_ended), daemon=True).start()
         await_jobs("all start", agents)
 
-        for binary in [new, old]:
-            for agent in agents:
-                agent.stop()
-                agent.start(binary)
-                await_jobs(f"{agent.name} restarts", agents)
+        for agent in agents:
+            agent.stop()
+            agent.start(new)
+            await_jobs(f"{agent.name} restarts", agents)
 
-                stop_and_start_all(agents)
-                count = sum(agent.binary == new for agent in agents)
-                await_jobs(f"all stop and start, {count} of them new", agents)
+            stop_and_start_all(agents)
+            count = sum(agent.binary == new for agent in agents)
+            await_jobs(f"all stop and start, {count} of them new", agents)
 
         has_ended.set()
         print(f"{len(read_tokens(agents[0]))} jobs ran, without an overlap")

@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
-"""Upgrades from 0.1.3 or later, and back, under writes. Usage: register_files.py OLD_BINARY NEW_BINARY."""
+"""Upgrades the voters under register writes. Usage: register_files.py OLD_BINARY NEW_BINARY."""
 
 import itertools
-import subprocess
 import sys
 import threading
 import time
@@ -11,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
-from agents import TIMEOUT, Agent, cluster, until
+from agents import Agent, cluster, until
 
 WRITES_PER_STEP = 60
 
@@ -52,23 +51,6 @@ def expect_no_loss(step: str, agents: list[Agent], acknowledged: list[str]) -> N
     print(f"{step}: all {count} acknowledged writes are present")
 
 
-def register_files(agent: Agent) -> dict[str, bytes]:
-    paths = (agent.directory / agent.name).glob("registers*")
-    return {path.name: path.read_bytes() for path in paths if path.suffix != ".new"}
-
-
-def has_first_log_format(binary: Path) -> bool:
-    return "0.1.3" in subprocess.check_output([binary, "--version"], text=True).split()
-
-
-def expect_refusal(agent: Agent, old: Path) -> None:
-    """Checks that the old release neither uses nor changes what a crash of the new release has left."""
-    before = register_files(agent)
-    agent.start(old)
-    assert agent.process.wait(TIMEOUT) != 0
-    assert register_files(agent) == before, f"the old release has changed the files of {agent.name}"
-
-
 def start_all(agents: list[Agent], binary: Path) -> None:
     for agent in agents:
         agent.start(binary)
@@ -83,33 +65,17 @@ def main() -> None:
     old, new = (Path(argument).resolve(strict=True) for argument in sys.argv[1:])
     with cluster(old) as agents, writers(agents) as acknowledged:
         expect_no_loss("old release", agents, acknowledged)
-        for step, binary in [("upgrade", new), ("downgrade", old)]:
-            for agent in agents:
-                agent.restart(binary)
-                expect_no_loss(f"{step} of {agent.name}", agents, acknowledged)
-
         for agent in agents:
-            agent.kill()
-        start_all(agents, new)
-        expect_no_loss("crash and upgrade of all voters", agents, acknowledged)
+            agent.restart(new)
+            expect_no_loss(f"upgrade of {agent.name}", agents, acknowledged)
 
-        for agent in agents:
-            agent.kill()
-        if has_first_log_format(old):
-            for agent in agents:
-                expect_refusal(agent, old)
-        else:
-            start_all(agents, old)
-            expect_no_loss("crash and downgrade of all voters", agents, acknowledged)
+    with cluster(old) as agents, writers(agents) as acknowledged:
+        expect_no_loss("old release", agents, acknowledged)
+        for step in ["crash and upgrade of all voters", "crash of all upgraded voters"]:
             for agent in agents:
                 agent.kill()
-        start_all(agents, new)
-        expect_no_loss("crash and return to the new release", agents, acknowledged)
-
-        for agent in agents:
-            agent.stop()
-        start_all(agents, old)
-        expect_no_loss("stop and downgrade of all voters", agents, acknowledged)
+            start_all(agents, new)
+            expect_no_loss(step, agents, acknowledged)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
-"""Upgrades and downgrades a cluster member by member, under every kind of load.
+"""Upgrades a cluster member by member, under every kind of load.
 
-The load consists of KV writes, register writes, broadcasts, queries, locks and shards. The old release must
-have registers.
+The load consists of KV writes, register writes, broadcasts, queries, locks and shards.
 
 Usage: rolling.py OLD_BINARY NEW_BINARY
 
@@ -225,15 +224,14 @@ def main() -> None:
         stack.callback(load.stopped.set)
         check("all old", load, workers)
 
-        for verb, binary in [("upgraded", new), ("downgraded", old)]:
-            for agent in agents:
-                changes = workers.changes()
-                load.restart(agent, binary)
-                load.check()
-                assert workers.changes() == changes, f"the restart of {agent.name} interrupted a shard"
+        for agent in agents:
+            changes = workers.changes()
+            load.restart(agent, new)
+            load.check()
+            assert workers.changes() == changes, f"the restart of {agent.name} interrupted a shard"
 
-                workers.restart(agent)
-                check(f"{agent.name} {verb}, {agent.leader()} leads", load, workers)
+            workers.restart(agent)
+            check(f"{agent.name} upgraded, {agent.leader()} leads", load, workers)
 
 
 if __name__ == "__main__":

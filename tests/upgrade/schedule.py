@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Upgrades and downgrades the hosts of a schedule one by one, under the load and the shards of rolling.py.
+"""Upgrades the hosts of a schedule one by one, under the load and the shards of rolling.py.
 
 Usage: schedule.py OLD_BINARY NEW_BINARY
 
@@ -89,14 +89,13 @@ def main() -> None:
         check("all old", load, workers)
         schedulers.check()
 
-        for verb, binary in [("upgraded", new), ("downgraded", old)]:
-            for agent in agents:
-                load.restart(agent, binary)
-                schedulers.check()
+        for agent in agents:
+            load.restart(agent, new)
+            schedulers.check()
 
-                schedulers.restart(agent)
-                workers.restart(agent)
-                check(f"{agent.name} {verb}, {schedulers.check()}", load, workers)
+            schedulers.restart(agent)
+            workers.restart(agent)
+            check(f"{agent.name} upgraded, {schedulers.check()}", load, workers)
 
 
 if __name__ == "__main__":

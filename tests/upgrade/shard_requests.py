@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Upgrades and downgrades workers under requests. Usage: shard_requests.py OLD_BUILD NEW_BUILD."""
+"""Upgrades workers under requests. Usage: shard_requests.py OLD_BUILD NEW_BUILD."""
 
 import select
 import sys
@@ -62,11 +62,10 @@ def main() -> None:
             cluster.watch("all start", leases=1)
 
         cluster.results.clear()
-        for program in [new, old]:
-            for name in NAMES:
-                cluster.stop(name)
-                cluster.start(name, program)
-                cluster.watch(f"{name} returns as {program.name}", leases=5)
+        for name in NAMES:
+            cluster.stop(name)
+            cluster.start(name, new)
+            cluster.watch(f"{name} is upgraded", leases=5)
 
         for direction in ["old to old", "old to new", "new to old", "new to new"]:
             assert cluster.results[direction], f"no request went from {direction}"

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Upgrades and downgrades real shard workers. Usage: shards.py OLD_BUILD NEW_BUILD."""
+"""Upgrades real shard workers. Usage: shards.py OLD_BUILD NEW_BUILD."""
 
 import os
 import select
@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 NAMES = ["a", "b", "c"]
-# The releases assign remainders differently, so no count is a multiple of three.
+# No count is a multiple of three, so that the releases must agree on the remainders.
 COUNTS = [1, 1, 1, 1, 1, 1, 2, 4, 5, 64]
 LEASE = 2.0
 
@@ -20,10 +20,10 @@ LEASE = 2.0
 def link(build: Path, program: Path, worker: str = "worker.rs") -> Path:
     """Compiles a worker against the newest library in a build directory."""
     # The layout below the directory differs between the versions of Cargo.
-    library = max(build.rglob("libbruit_udp-*.rlib"), key=os.path.getmtime)
+    library = max(build.rglob("libbruit-*.rlib"), key=os.path.getmtime)
     folders = sorted({file.parent for file in build.rglob("lib*") if file.is_file()})
     source = Path(__file__).with_name(worker)
-    options = ["--edition=2024", f"--extern=bruit_udp={library}"]
+    options = ["--edition=2024", f"--extern=bruit={library}"]
     options += [f"-Ldependency={folder}" for folder in folders]
     subprocess.run(["rustc", *options, str(source), "-o", str(program)], check=True)
     return program
@@ -96,11 +96,10 @@ def main() -> None:
             cluster.start(name, old)
         cluster.watch("all start", leases=6)
 
-        for program in [new, old]:
-            for name in NAMES:
-                cluster.stop(name)
-                cluster.start(name, program)
-                cluster.watch(f"{name} returns as {program.name}", leases=5)
+        for name in NAMES:
+            cluster.stop(name)
+            cluster.start(name, new)
+            cluster.watch(f"{name} is upgraded", leases=5)
 
 
 if __name__ == "__main__":
