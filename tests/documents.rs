@@ -54,5 +54,4 @@ documents! {
     PageChecks: "../docs/internals/checks.md",
     Agent: "../drivers/agent/README.md",
     Core: "../core/README.md",
-    Sim: "../sim/README.md",
 }
