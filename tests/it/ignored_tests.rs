@@ -16,11 +16,11 @@ fn package_of(file: &Path) -> String {
 fn packages_of_long_step() -> Vec<String> {
     let script = read(&root().join(".ci/run"));
     let (_, rest) =
-        script.split_once("--profile long --package=bruit-{").expect("the step names its packages");
+        script.split_once("--profile long --package=bruit{").expect("the step names its packages");
     let (names, _) = rest.split_once('}').expect("the list ends");
 
     // The step runs the agent's tests with a command of their own.
-    names.split(',').chain(["agent"]).map(|name| format!("bruit-{name}")).collect()
+    names.split(',').chain(["-agent"]).map(|suffix| format!("bruit{suffix}")).collect()
 }
 
 #[test]

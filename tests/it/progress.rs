@@ -39,7 +39,10 @@ fn documented_failover_scenario_meets_its_expectations() {
 #[test]
 fn invalid_settings_and_loads_are_rejected() {
     for (step, reason) in [
-        (r#"at = "0s", op = "set", setting = "election.leese", value = "2s""#, "unknown setting"),
+        (
+            r#"at = "0s", op = "set", setting = "election.leese", value = "2s""#,
+            "there is no setting election.leese",
+        ),
         (r#"at = "0s", op = "set", setting = "mtu", value = 5"#, "mtu"),
         (r#"at = "0s", op = "set", setting = "election.lease_term", value = "6s""#, "must not exceed"),
         (

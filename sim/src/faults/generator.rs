@@ -99,9 +99,9 @@ impl FromStr for Generator {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let found = NAMES.iter().find(|(_, name)| name.eq_ignore_ascii_case(text));
-        found.map(|(generator, _)| *generator).ok_or_else(|| {
-            format!("unknown plans `{text}`; use one of {}", NAMES.map(|(_, name)| name).join(", "))
-        })
+        found
+            .map(|(generator, _)| *generator)
+            .ok_or_else(|| format!("unknown plans `{text}`; use {}", NAMES.map(|(_, name)| name).join(", ")))
     }
 }
 

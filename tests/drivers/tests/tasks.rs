@@ -22,7 +22,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const NO_SEEDS: [SocketAddr; 0] = [];
 
 async fn start(name: &str) -> (Bruit, Notices) {
-    Bruit::bind("127.0.0.1:0", name, Config::local("tasks")).await.expect("the node starts")
+    let builder = Builder::new(name, Config::local("tasks")).shared_runtime();
+    builder.start("127.0.0.1:0").await.expect("the node starts")
 }
 
 /// Starts two members that know each other.
@@ -158,10 +159,21 @@ async fn dropping_the_last_handle_stops_the_node() {
 }
 
 #[test]
-fn runtime_shutdown_stops_the_node() {
+fn a_node_outlives_the_runtime_that_has_started_it() {
+    let runtime = Runtime::new().expect("a runtime");
+    let (a, _) =
+        runtime.block_on(Bruit::bind("127.0.0.1:0", "a", Config::local("tasks"))).expect("the node starts");
+
+    drop(runtime);
+    a.join(NO_SEEDS).expect("joins");
+    assert!(!a.is_stopped());
+}
+
+#[test]
+fn shutdown_of_a_shared_runtime_stops_the_node() {
     let dir = tempfile::tempdir().expect("a directory");
     let runtime = Runtime::new().expect("a runtime");
-    let builder = Builder::new("a", Config::local("tasks")).state_dir(dir.path());
+    let builder = Builder::new("a", Config::local("tasks")).state_dir(dir.path()).shared_runtime();
     let (a, mut notices) = runtime.block_on(builder.clone().start("127.0.0.1:0")).expect("the node starts");
     a.join(NO_SEEDS).expect("joins");
 

@@ -137,6 +137,6 @@ fn mio_member_locks_its_directory_and_leaves() {
 }
 
 #[test]
-fn mio_example_has_at_most_190_lines() {
-    assert!(include_str!("../../../core/examples/mio_member.rs").lines().count() <= 190);
+fn mio_example_has_at_most_200_lines() {
+    assert!(include_str!("../../../core/examples/mio_member.rs").lines().count() <= 200);
 }

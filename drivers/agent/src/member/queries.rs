@@ -159,8 +159,8 @@ mod tests {
         };
         assert_eq!(
             end.text("load"),
-            "2 of 13 members responded; timed out: m0, m1, m2, m3, m4, m5, m6, m7 and 2 more; older \
-             version without queries: m0"
+            "2 of 13 members responded; timed out: m0, m1, m2, m3, m4, m5, m6, m7 and 2 more; without \
+             the data layer: m0"
         );
 
         assert!(

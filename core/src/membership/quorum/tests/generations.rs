@@ -117,7 +117,7 @@ fn check_stale_disk(roster: &Roster) {
     assert!([1, 2, 3].iter().all(|id| prod.nodes[id].store().get(NodeId(2), "db").is_none()));
 
     let [(2, tag, earlier_writes)] = prod.archives[..] else { panic!("one archive: {:?}", prod.archives) };
-    assert_eq!(tag, crate::ArchiveTag::Generation(old));
+    assert_eq!(tag, crate::api::archive::ArchiveTag::Generation(old));
     assert!(
         !prod.stored[..earlier_writes].iter().any(|(id, slot, ..)| *id == 2 && tag.slots().contains(slot))
     );
