@@ -458,18 +458,20 @@ fn frequently_written_key_triggers_no_reconciliation() -> Checked {
     lan.finish()
 }
 
-// Rule D13: compatibility with members without the KV store.
+// Rule G9.
 #[test]
 #[ignore = "long"]
 #[cfg(any(clippy, not(debug_assertions)))]
-fn writes_are_relayed_by_members_that_lack_kv_support() -> Checked {
+fn writes_spread_beside_members_without_the_data_layer() -> Checked {
     let config = lan();
     let node_config = config.clone();
-    // Every second member simulates an earlier version without the KV store.
     let node_of = move |boot: bruit_core::Boot| {
-        let is_old = boot.id.0.is_multiple_of(2);
-        let node = Node::new(boot, node_config.clone(), Time::ZERO).expect("the config is valid");
-        if is_old { node.without_kv() } else { node }
+        let layers = if boot.id.0.is_multiple_of(2) {
+            bruit_core::Layers::MEMBERSHIP
+        } else {
+            bruit_core::Layers::ALL
+        };
+        Node::with_layers(layers, boot, node_config.clone(), Time::ZERO).expect("the config is valid")
     };
     let mut lan =
         Lan::with_nodes(612, &config, node_of, Checks::new(&config, ROUND_TRIP, DECLARED_LOSS_PPM))?;
@@ -483,7 +485,8 @@ fn writes_are_relayed_by_members_that_lack_kv_support() -> Checked {
     })?;
 
     lan.sim.run_for(secs(10))?;
-    let unknown = (0..40).map(|member| lan.node(member).stats().ignored_unknown).sum::<u64>();
+    // The members without the data layer count the writes that reach them as unknown.
+    let unknown = (0..40).step_by(2).map(|member| lan.node(member).stats().ignored_unknown).sum::<u64>();
     assert_eq!((unknown, lan.node(0).kv().members_without()), (0, 20));
     lan.finish()
 }

@@ -63,8 +63,8 @@ pub(crate) enum Contact {
 pub(crate) enum Proof {
     /// A synced member has confirmed the table.
     Partner,
-    /// At this time, the root hash was that of a synced member whose release has no initial sync.
-    OldPartner(Time),
+    /// At this time, the root hash was that of a synced member.
+    EqualRoot(Time),
     /// All members have founded the cluster, and none has a key.
     Founders,
 }
@@ -179,7 +179,7 @@ impl Startup {
             Stage::Keys { began } => {
                 let is_proven = facts.proof.is_some_and(|proof| match proof {
                     Proof::Partner | Proof::Founders => true,
-                    Proof::OldPartner(at) => at >= comparable_at(began, config),
+                    Proof::EqualRoot(at) => at >= comparable_at(began, config),
                 });
                 let has_ended = is_proven || self.due <= Some(now) && !self.extend(prospects(), config, now);
                 has_ended.then(|| self.complete_keys(is_proven))

@@ -33,9 +33,6 @@ fn fields() -> RecordFields<'static> {
         roster: 0,
         candidacy: Candidacy { priority: 10, stands: true, leads: 0 },
         gives_up_vote: false,
-        keeps_kv: false,
-        compares_recent: false,
-        answers_direct: false,
         protocol: (1, 1),
         addr: "10.0.0.1:7000".parse().expect("the address is valid"),
         name: "web-1",
@@ -57,7 +54,7 @@ fn header() -> Header {
 }
 
 const RECORD: &str = "0201000000000000 0403000000000000 05000000 0403000000000000 0200 0706000000000000 0908000000000000 00000000 0a000000 \
-    01 01 01 04 581b 0a000001 05 7765622d31 02 6575 0100 6d 04 016b0176 00";
+    01 01 bd 04 581b 0a000001 05 7765622d31 02 6575 0100 6d 04 016b0176 00 06 02 10dc";
 
 #[test]
 fn record_matches_golden_bytes() {
@@ -138,11 +135,11 @@ fn check_membership(golden: &mut GoldenChecker) {
     golden.check(Nack { seq: 1 }, "nack 1", "04 0400 01000000");
     golden.check(RelayedAck { seq: 1, author: NodeId(2), incarnation, via: NodeId::NOBODY }, "relayed-ack 1 of n2@1.0+2", "05 1800 01000000 0200000000000000 0100000000000000 02000000");
 
-    golden.check(Alive(record), "alive n258@772.0+5", &format!("06 5200 {RECORD}"));
+    golden.check(Alive(record), "alive n258@772.0+5", &format!("06 5600 {RECORD}"));
     golden.check(verdict, "left n3@1.0+2 by n5 (removed)", "07 2100 0300000000000000 0100000000000000 02000000 83 04000000 0500000000000000");
     golden.check(Accused { incarnation, state: MemberState::Down, removed: false, boot: 6 }, "accused down@1.0+2", "08 1500 0100000000000000 02000000 02 0600000000000000");
 
-    golden.check(Join { cookie: 1, cluster: "c", record }, "join n258@772.0+5", &format!("09 5c00 0100000000000000 01 63 {RECORD}"));
+    golden.check(Join { cookie: 1, cluster: "c", record }, "join n258@772.0+5", &format!("09 6000 0100000000000000 01 63 {RECORD}"));
     let echo = |name| JoinEcho { cookie: 1, seen: addr, name };
     golden.check(echo(NameState::Unknown), "join-echo to [fd00::1]:9: unknown", &format!("0a 1c00 0100000000000000 {ADDR} 40"));
     golden.check(echo(NameState::NotJoined), "join-echo to [fd00::1]:9: not joined", &format!("0a 1c00 0100000000000000 {ADDR} 41"));
@@ -398,7 +395,7 @@ proptest! {
     #[test]
     fn records_round_trip(
         id in 1..u64::MAX, epoch: u64, counter: u32, seniority: u64, draws: u16, boot: u64, v6: bool, port: u16,
-        (priority, stands, leads, gives_up_vote, keeps_kv) in any::<(u32, bool, u64, bool, bool)>(),
+        (priority, stands, leads, gives_up_vote) in any::<(u32, bool, u64, bool)>(),
         name in "[a-zé]{0,30}", zone in "[a-z]{0,32}", meta in prop::collection::vec(any::<u8>(), 0..=512),
         tags in prop::collection::btree_map("[a-zé]{1,9}", "[a-z=]{0,9}", 0..6),
     ) {
@@ -415,9 +412,6 @@ proptest! {
             tags: &tags,
             candidacy: Candidacy { priority, stands, leads },
             gives_up_vote,
-            keeps_kv,
-            compares_recent: keeps_kv,
-            answers_direct: keeps_kv,
             ..fields()
         };
 

@@ -62,7 +62,7 @@ pub(super) fn token(index: Index, cx: &CheckContext<'_>) -> Option<u64> {
     cx.node(index)?.election().token(cx.nodes.local_now(index))
 }
 
-/// Returns the generation of a process's roster. Releases without generations report `Generation::UNKNOWN`.
+/// Returns the generation of a process's roster.
 pub(super) fn generation_of(index: Index, cx: &CheckContext<'_>) -> Generation {
     cx.node(index).map_or(Generation::UNKNOWN, |node| node.quorum().generation())
 }

@@ -23,7 +23,6 @@ macro_rules! exemptions {
 
 exemptions! {
     // Each needs an injected fault or an operator's command, and quotes its limit in `docs/guarantees.md`.
-    // A limit of earlier releases may stand in the changelog instead.
     safety {
         /// Two processes have had the id of a voter, or a voter has resumed from a snapshot (rule E8).
         DuplicateVoter: "Run each voter as one process",
@@ -39,14 +38,6 @@ exemptions! {
         ForgottenPromises: "Voters that restart have [persisted their votes]",
         /// The member has resumed from a snapshot, so its copy shares the boot of its original.
         ResumedSnapshot: "A process that resumes from a memory snapshot shares its boot with the original",
-        /// A leader or the author of a forced roster reports no generation, while that roster has not reached all members.
-        OldReleaseLeader: "Earlier releases [lack fixes of the exclusion]",
-        /// A leader reports no generation, and a forced roster has started another one.
-        OldReleaseToken: "Earlier releases [lack fixes of the exclusion]",
-        /// A member whose release predates generations follows the same roster (rule E17).
-        OldReleaseRoster: "Earlier releases [lack fixes of the exclusion]",
-        /// The receiver's release predates queries.
-        OldReleaseQuery: "A release without queries delivers a query as a broadcast",
         /// A pause or a late tick has delayed the notice of a lost shard.
         DelayedOwner: "A paused holder is notified late, and has less time to stop",
         /// Two processes have had the member's id.
@@ -90,8 +81,6 @@ exemptions! {
         LostMajority: "Lost registers need a recovery, and do not start empty",
         /// A forced roster has dropped a voter or a replica, and no recovery has settled that.
         ForcedRoster: "They still need a majority of the previous voters, or a [recovery]",
-        /// A roster was forced while an earlier release ran, and no registers have been stored yet (rule I7).
-        OldReleaseForce: "a forced roster can need a recovery of the registers although none was ever written",
         /// A member has stored the registers of a cluster that was created separately.
         OtherGeneration: "keeps both until an operator chooses one",
         /// An operator has removed a voter with the command that does not wait for evidence.

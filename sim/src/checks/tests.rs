@@ -65,20 +65,11 @@ fn every_check_is_documented() {
 
 #[test]
 fn every_safety_exemption_quotes_the_guarantees() {
-    let read = |path: &str| {
-        let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path));
-        page.expect("the page can be read").split_whitespace().collect::<Vec<_>>().join(" ")
-    };
-    let guarantees = read("../docs/guarantees.md");
-    let changelog = read("../CHANGELOG.md");
-    let (_, for_earlier_releases) =
-        changelog.split_once("## Guarantees with earlier releases").expect("the changelog has the section");
+    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guarantees.md"));
+    let guarantees = page.expect("the page can be read").split_whitespace().collect::<Vec<_>>().join(" ");
 
     for (name, quotation) in EXEMPTIONS {
-        let is_stated = |text: &str| {
-            guarantees.contains(text) || name.starts_with("OldRelease") && for_earlier_releases.contains(text)
-        };
-        assert!(quotation.is_none_or(is_stated), "{name} quotes {quotation:?}");
+        assert!(quotation.is_none_or(|text| guarantees.contains(text)), "{name} quotes {quotation:?}");
     }
 }
 

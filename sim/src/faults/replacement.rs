@@ -8,7 +8,7 @@ use bruit_core::{Node, Phase, Readiness, Version};
 
 use super::Plan;
 use crate::base::{FLAG_PERIODS, Index};
-use crate::kernel::{Cluster, Memory, Op, Sim, Violation, is_old_release};
+use crate::kernel::{Cluster, Memory, Op, Sim, Violation};
 
 /// The time limit for all members to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -26,7 +26,6 @@ pub(super) fn replace_all(sim: &mut Sim<Node>, plan: &Plan) -> Result<(), Violat
         return Ok(());
     }
 
-    // The plan decides, because a member of an earlier release ignores the setting only until its restart.
     let confirms_rosters = plan
         .acts
         .iter()
@@ -37,7 +36,7 @@ pub(super) fn replace_all(sim: &mut Sim<Node>, plan: &Plan) -> Result<(), Violat
         return Ok(());
     }
 
-    // The other members may run a release without the KV store. No replacement can keep the only replica.
+    // The other members may have no KV store. No replacement can keep the only replica.
     if self::members(sim.cluster()).filter(|(_, node)| node.kv().is_kept()).count() == 1 {
         return Ok(());
     }
@@ -109,10 +108,9 @@ fn wait_until_ready(sim: &mut Sim<Node>) -> Result<(), Violation> {
         return Ok(());
     }
 
-    // Readiness does not protect the registers of a sole voter, or while a voter runs an older release, so they
-    // may need a recovery.
+    // Readiness does not protect the registers of a sole voter, so they may need a recovery.
     let has_sole_voter = |node: &Node| node.quorum().nodes().filter(|listed| listed.seat.voter).count() == 1;
-    if members(sim.cluster()).any(|(_, node)| is_old_release(node) || has_sole_voter(node)) {
+    if members(sim.cluster()).any(|(_, node)| has_sole_voter(node)) {
         sim.apply(Op::RecoverRegisters { force: true })?;
         if sim.run_until(READY_TIMEOUT, are_all_ready)?.is_some() {
             return Ok(());

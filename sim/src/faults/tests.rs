@@ -107,15 +107,6 @@ fn crash_at_a_write_keeps_exactly_the_earlier_writes() -> Result<(), Violation> 
 }
 
 #[test]
-fn gateway_never_imitates_a_release_without_the_kv_store() {
-    for seed in 0..20 {
-        let plan = wide::plan(seed, &[Kind::FormerMembers, Kind::Faces]);
-        let spares_gateway = |op: &Op| matches!(op, Op::Former { nodes } if !nodes.contains(&Index(0)));
-        assert!(plan.acts.iter().any(|act| spares_gateway(&act.op)), "seed {seed}");
-    }
-}
-
-#[test]
 fn partition_of_a_leader_fault_is_not_taken_for_a_planned_one() -> Result<(), Violation> {
     let isolate = Op::Leader { fault: LeaderFault::Isolate, lasts: Duration::from_micros(1) };
     let cut = Partition::Split { groups: vec![vec![Index(0)]] };

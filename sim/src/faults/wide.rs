@@ -187,7 +187,6 @@ pub(super) fn plan_without(seed: u64, size: Size, always: &[Kind], never: &[Kind
     }));
 
     wide.plan.kinds.extend(&kinds);
-    wide.keep_gateway_current();
     wide.finish()
 }
 

@@ -42,7 +42,6 @@ pub use happening::{Happening, Memory};
 pub use keys::unix_secs;
 pub use load::lock_command;
 pub use op::{LeaderFault, Op, RegisterAction, Release};
-pub use operator::is_old_release;
 pub(crate) use shared_state::SharedState;
 pub use sim::Sim;
 

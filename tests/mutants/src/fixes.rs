@@ -85,7 +85,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CE8", "CE6"],
         patches: &[(
             "core/src/membership/swim/forward.rs",
-            "filter(|id| *id != from.id && self.can_forward(*id, &message))",
+            "filter(|id| *id != from.id)",
             "filter(|_| false)",
         )],
         by: By::Plan("a-lock-request-needs-two-forwarders"),

@@ -38,7 +38,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "keys-are-never-compared",
         checks: &["CK4"],
-        patches: &[("core/src/data/kv/compare.rs", "self.comparison.set(id, sum);", "let _ = sum;")],
+        patches: &[(
+            "core/src/data/kv/compare.rs",
+            "self.comparison.set(id, fingerprint_of(&self.table, id));",
+            "",
+        )],
         by: By::WideSweep,
     },
     Mutant {

@@ -18,14 +18,12 @@ const MODEL: By = By::Model("coordination::locks::tests::model::lock_never_has_t
 const COUNTS_MODEL: By = By::Model(
     "coordination::locks::tests::model::locks_with_colliding_hashes_stay_exclusive_across_three_leaders",
 );
-const TTL_MODEL: By =
-    By::Model("coordination::locks::tests::model::lock_is_exclusive_with_mixed_ttls_and_legacy_leaders");
+const TTL_MODEL: By = By::Model("coordination::locks::tests::model::lock_is_exclusive_with_mixed_ttls");
 const VOTERS_MODEL: By = By::Model(
     "coordination::election::tests::summary_model::successor_inherits_held_lock_despite_restarts_and_late_requests",
 );
-const VERSIONS_MODEL: By = By::Model(
-    "coordination::election::tests::summary_model::held_lock_survives_failover_between_different_software_versions",
-);
+const FAILOVERS_MODEL: By =
+    By::Model("coordination::election::tests::summary_model::held_lock_survives_two_failovers");
 const SUCCESSION_MODEL: By = By::Model(
     "coordination::election::tests::summary_model::final_summary_is_ignored_if_another_lease_lay_in_between",
 );
@@ -209,7 +207,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 "if is_fresh { self.store(vote_request.ticket, trailer.summary) }",
             ),
         ],
-        by: VERSIONS_MODEL,
+        by: FAILOVERS_MODEL,
     },
     Mutant {
         name: "one-voter-vouches-for-a-final-summary",

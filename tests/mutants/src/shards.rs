@@ -42,8 +42,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CH5"],
         patches: &[(
             "core/src/coordination/shards/census.rs",
-            "assignment::targets(rules, &set.name, &members, &owners)",
-            "assignment::targets(rules, &set.name, &members, &vec![None; owners.len()])",
+            "assignment::targets(&set.name, &members, &owners)",
+            "assignment::targets(&set.name, &members, &vec![None; owners.len()])",
         )],
         by: By::Scenario("shards::adding_or_draining_a_member_moves_the_minimum_number_of_shards"),
     },

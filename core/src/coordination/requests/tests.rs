@@ -3,7 +3,6 @@
 mod abandoned;
 mod limits;
 mod mixed_lengths;
-mod releases;
 mod responses;
 
 use core::time::Duration;
@@ -45,11 +44,11 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
-        Self::with(&Config::lan("test"), |_, node| node)
+        Self::with(&Config::lan("test"))
     }
 
-    /// Returns three members, of which one owns the only shard. `adapt` can change each node before it starts.
-    fn with(config: &Config, adapt: impl Fn(u64, Node) -> Node) -> Self {
+    /// Returns three members, of which one owns the only shard.
+    fn with(config: &Config) -> Self {
         let mut config = config.clone();
         config.election.mode = ElectionMode::Lease;
         let mut cluster =
@@ -57,7 +56,7 @@ impl Cluster {
 
         for id in [SENDER, OWNER, STANDBY] {
             let node = Node::new(boot(id, 1), config.clone(), cluster.lan.now).expect("a valid node");
-            cluster.lan.nodes.insert(id, adapt(id, node));
+            cluster.lan.nodes.insert(id, node);
             cluster.lan.command(id, Command::NewCluster);
             cluster
                 .lan

@@ -351,32 +351,6 @@ fn initial_sync_transfers_many_recent_writes_efficiently() {
 
 // Rule D12.
 #[test]
-fn initial_sync_with_legacy_peers_waits_for_anti_entropy() {
-    let mut lan = Lan::with(0, &config());
-    for id in 1..=2 {
-        let node = crate::node::Node::new(boot(id, 1), config(), lan.now)
-            .expect("the configuration is valid")
-            .without_recent_keys();
-        lan.nodes.insert(id, node);
-        lan.command(id, Command::Join { seeds: Vec::from([addr(1)]) });
-    }
-
-    lan.run(10_000);
-    lan.kv(1, [Write::put("k", "a")]);
-    lan.run(10);
-
-    lan.start(boot(3, 1), &config());
-    lan.run(3_500);
-    assert!(!lan.nodes[&3].kv().is_complete());
-    lan.run(2_500);
-    assert!(lan.nodes[&3].kv().is_complete() && lan.all_have("k", Some("a")));
-
-    let unknown = lan.nodes.values().map(|node| node.stats().ignored_unknown).sum::<u64>();
-    assert_eq!(unknown, 0, "legacy peers get no unknown messages");
-}
-
-// Rule D12.
-#[test]
 fn initial_sync_is_not_completed_by_an_unsynced_peer() {
     let mut lan = lan(4);
     lan.kv(1, [Write::put("flag", "on")]);
@@ -555,14 +529,10 @@ fn resurrected_value_is_reported() {
 }
 
 #[test]
-fn writes_are_relayed_by_members_that_have_no_kv_store() {
+fn members_without_a_kv_store_neither_block_writes_nor_cause_comparisons() {
     let mut lan = Lan::with(1, &config());
     for id in 2..=4 {
-        let node = crate::node::Node::new(boot(id, 1), config(), lan.now)
-            .expect("the configuration is valid")
-            .without_kv();
-        lan.nodes.insert(id, node);
-        lan.command(id, Command::Join { seeds: Vec::from([addr(1)]) });
+        lan.start_with_only_membership(id);
     }
     lan.start(boot(5, 1), &config());
     lan.run(10_000);

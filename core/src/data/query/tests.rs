@@ -15,7 +15,6 @@ use crate::api::reply::Reply;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::{QUERIES_MAX, QUERY_BYTES_MAX};
 use crate::base::time::Time;
-use crate::node::Node;
 use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{self, Header, Kind, Message, Response, ResponseBody, cluster_tag, compose};
 
@@ -211,22 +210,13 @@ fn query_reaches_only_members_matching_zone_and_tags() {
 #[test]
 fn member_without_query_support_is_reported_as_unable_to_respond() {
     let mut lan = lan(2);
-    let legacy =
-        Node::new(boot(3, 1), Config::lan("test"), lan.now).expect("a valid configuration").without_kv();
-    lan.nodes.insert(3, legacy);
-    lan.command(3, Command::Join { seeds: std::vec![addr(1)] });
+    lan.start_with_only_membership(3);
     lan.run(3_000);
     lan.notices.clear();
 
     start_query(&mut lan, 1, Query::new("load", ""));
     respond(&mut lan, 3_000);
     assert_eq!(ended(&lan, 1), [(Vec::new(), std::vec![3])]);
-
-    let topic = |(node, notice): &(u64, Notice<'static>)| match notice {
-        Notice::Delivered { topic, .. } => Some((*node, topic.clone().into_owned())),
-        _ => None,
-    };
-    assert_eq!(lan.notices.iter().find_map(topic), Some((3, "bruit.query".into())));
 }
 
 #[test]

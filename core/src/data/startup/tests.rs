@@ -205,10 +205,10 @@ fn transfer_has_its_full_time_after_the_withholding_ends() {
 }
 
 #[test]
-fn equal_root_of_an_old_release_counts_only_once_it_covers_all_earlier_writes() {
+fn equal_root_counts_only_once_it_covers_all_earlier_writes() {
     let stage_after = |at| {
         let mut world = joined_world();
-        world.facts.proof = Some(Proof::OldPartner(Time::from_secs(at)));
+        world.facts.proof = Some(Proof::EqualRoot(Time::from_secs(at)));
         world.startup.advance(world.facts, Prospects::default, &config(), Time::from_secs(5));
         world.startup.stage()
     };

@@ -10,7 +10,7 @@ use crate::base::Index;
 use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::payload::read_header;
-use crate::kernel::{Check, Happening, Violation, is_old_release};
+use crate::kernel::{Check, Happening, Violation};
 
 /// Checks that only sent messages are delivered (CB1). The check inspects each delivery, and the result of
 /// each broadcast command.
@@ -74,10 +74,7 @@ impl Check<CheckContext<'_>> for Integrity {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
             Happening::Notice { node, notice: Notice::Delivered { id, topic, payload, hops } } => {
-                let is_old_query = cx.messages.is_query(*id) && cx.node(node).is_some_and(is_old_release);
-                cx.unless(Exemption::OldReleaseQuery.when(is_old_query), |cx| {
-                    Self::check_delivery(node, (*id, topic, payload, *hops), cx)
-                })
+                Self::check_delivery(node, (*id, topic, payload, *hops), cx)
             }
             // A direct query is not a broadcast, so its id is left to the query check (CB12).
             Happening::Answered { answer: Ok(Answer::Querying(id)), .. } if id.is_direct() => Ok(()),

@@ -36,7 +36,7 @@ impl Handover {
     fn on_resign(&mut self, node: Index, cx: &CheckContext<'_>) {
         let uses_summaries = |index: &Index| {
             let locks = cx.node(*index).map(Node::locks);
-            locks.is_some_and(|locks| !locks.has_tiny_limits() && !locks.imitates_earlier_release())
+            locks.is_some_and(|locks| !locks.has_tiny_limits())
         };
         let is_steady = self.changed_at + cx.config.election.grant() * SETTLE_LEASES <= cx.at
             && cx

@@ -45,24 +45,15 @@ pub(in crate::checks) fn record_token<K: Ord>(
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tokens {
     latest: TokenHistory<Generation>,
-    /// Whether a roster was forced. That starts a generation, which the oldest releases do not report.
-    has_forced_roster: bool,
 }
 
 impl Check<CheckContext<'_>> for Tokens {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        match *event {
-            Happening::Command { command, .. } => {
-                self.has_forced_roster |= super::forced_roster(command).is_some()
-            }
-            Happening::Notice { node, notice: Notice::Leadership(Leadership::Leading { token }) } => {
-                let generation = super::generation_of(node, cx);
-                let exemption =
-                    Exemption::OldReleaseToken.when(generation.is_unknown() && self.has_forced_roster);
-                record_token(&mut self.latest, generation, *token, exemption, cx)
-                    .map_err(|reason| cx.violation(node, reason))?;
-            }
-            _ => {}
+        if let Happening::Notice { node, notice: Notice::Leadership(Leadership::Leading { token }) } = *event
+        {
+            let generation = super::generation_of(node, cx);
+            record_token(&mut self.latest, generation, *token, None, cx)
+                .map_err(|reason| cx.violation(node, reason))?;
         }
         Ok(())
     }

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::quorum::Roster;
-use bruit_core::{Command, Generation, Node, NodeId, Time};
+use bruit_core::{Command, Generation, NodeId, Time};
 
 use crate::base::Index;
-use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::checks::election::{generation_of, roster_change};
 use crate::kernel::{Check, Happening, Memory, Violation};
@@ -46,9 +45,6 @@ impl Generations {
         if !cx.world.voters.is_confirmed(node) {
             self.holders.insert((Generation::UNKNOWN.origin(), node.id()), cx.at);
         }
-        if predates_generations(node) {
-            return Ok(());
-        }
 
         // A voter that was named at startup may create the first roster without an operator's command.
         let is_created = self.may_create.remove(&index) && !self.first_seen.contains_key(&origin);
@@ -63,9 +59,7 @@ impl Generations {
             cx.count_evaluation();
             let is_verified =
                 is_recent(self.last_followed.get(&origin), cx) || self.has_voter_majority(index, roster, cx);
-            if !is_verified
-                && !cx.is_excused(Exemption::OldReleaseRoster.when(is_followed_by_old_release(roster, cx)))
-            {
+            if !is_verified {
                 let text = format!(
                     "uses a roster of generation {} from a disk, but no majority of its voters is \
                      present",
@@ -113,18 +107,6 @@ impl Generations {
     }
 }
 
-/// Returns whether a node follows a roster without a generation, because its release predates generations.
-fn predates_generations(node: &Node) -> bool {
-    let quorum = node.quorum();
-    quorum.roster().is_some() && !quorum.is_unverified() && quorum.generation().is_unknown()
-}
-
-/// Returns whether a member whose release predates generations follows this roster.
-pub(super) fn is_followed_by_old_release(roster: &Roster, cx: &CheckContext<'_>) -> bool {
-    let mut nodes = cx.world.indices().filter_map(|index| cx.node(index));
-    nodes.any(|node| predates_generations(node) && node.quorum().roster() == Some(roster))
-}
-
 /// Returns whether `at` is so recent that other members may not have noticed a change since then.
 fn is_recent(at: Option<&Time>, cx: &CheckContext<'_>) -> bool {
     at.is_some_and(|at| *at + cx.bounds.completeness + cx.bounds.freeze >= cx.at)
@@ -152,10 +134,7 @@ impl Check<CheckContext<'_>> for Generations {
 
     /// Checks that connected members have the same generation, if any of them follows a roster.
     fn conclude(&mut self, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        let supports_generations =
-            |index: &Index| cx.node(*index).is_none_or(|node| !predates_generations(node));
-        for side in cx.settled_sides(cx.bounds.agreement) {
-            let members: Vec<Index> = side.into_iter().filter(supports_generations).collect();
+        for members in cx.settled_sides(cx.bounds.agreement) {
             // Unverified rosters may differ, because they have no effect until voters or an operator confirm
             // them.
             let Some(first) = members.iter().find(|member| self.followed.contains_key(member)) else {

@@ -7,10 +7,8 @@ use bruit_core::quorum::RosterVersion;
 use bruit_core::{ArchiveTag, Generation, Notice, Phase, Time};
 use bruit_test::internal::Archive;
 
-use super::generations::is_followed_by_old_release;
 use super::is_same_cluster;
 use crate::base::Index;
-use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
 
@@ -50,14 +48,11 @@ impl RosterNotices {
             .replace((generation, version))
             .filter(|(generation, _)| !generation.is_unknown());
 
-        if let Some((before, _)) = last.filter(|last| !is_same_cluster(*last, (generation, version))) {
-            // A node can fetch a roster from an old release, and learn its generation in the same call.
-            let is_from_old_release = is_same_cluster((before, version), (generation, version))
-                && node.quorum().roster().is_some_and(|roster| is_followed_by_old_release(roster, cx));
-            if cx.finds(!archived.contains(&before), Exemption::OldReleaseRoster.when(is_from_old_release)) {
-                let text = format!("moved from generation {before} to {generation} without a notice");
-                return cx.fail(index, text);
-            }
+        if let Some((before, _)) = last.filter(|last| !is_same_cluster(*last, (generation, version)))
+            && cx.finds(!archived.contains(&before), None)
+        {
+            let text = format!("moved from generation {before} to {generation} without a notice");
+            return cx.fail(index, text);
         }
 
         let now = cx.nodes.local_now(index);

@@ -3,18 +3,16 @@
 //! Such a request suspends CR3, and the recovery that follows starts a new history for CR1. Without this
 //! check, a false request would hide both an outage and lost writes.
 
-use std::collections::BTreeSet;
-
 use bruit_core::limits::REPLICAS_MAX;
 use bruit_core::registers::{RegisterError, RegisterState};
-use bruit_core::{Command, Node, NodeId, Notice};
+use bruit_core::{Command, Notice};
 
 use super::data_loss::{DataLoss, forks_table};
 use crate::base::Index;
 use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
 use crate::checks::world::voters_of;
-use crate::kernel::{Check, Happening, Violation, is_old_release};
+use crate::kernel::{Check, Happening, Violation};
 
 /// Checks that only a fault makes the registers need an operator (CR6). The check runs at each reported
 /// state.
@@ -23,8 +21,6 @@ pub(crate) struct JustifiedOutages {
     data_loss: DataLoss,
     /// The first fault that may have forked a table.
     fork: Option<Exemption>,
-    /// The members that have run an earlier release.
-    old_members: BTreeSet<NodeId>,
     voters_max: usize,
 }
 
@@ -35,7 +31,6 @@ impl JustifiedOutages {
             RegisterState::NeedsRecovery(_) => cx.is_excused(
                 self.fork.or(cx.duplicate_voter()).or(self.data_loss.reason_for_recovery(node, cx.nodes)),
             ),
-            RegisterState::OldRelease(ids) => ids.iter().all(|id| self.old_members.contains(id)),
             RegisterState::TooManyVoters => self.voters_max > REPLICAS_MAX,
             _ => return Ok(()),
         };
@@ -53,11 +48,6 @@ impl Check<CheckContext<'_>> for JustifiedOutages {
         self.fork = self.fork.or(self.data_loss.observe(event, cx.nodes).filter(|fault| forks_table(*fault)));
 
         match *event {
-            Happening::Started { node }
-            | Happening::Restarted { node, .. }
-            | Happening::Cloned { node, .. } => {
-                self.old_members.extend(cx.node(node).filter(|node| is_old_release(node)).map(Node::id));
-            }
             // A conflict asks for a recovery even while the registers serve.
             Happening::Command { node, command: Command::RecoverRegisters(_) } => {
                 if let Some(history) = cx.node(node).and_then(|node| node.registers().histories().pop()) {
@@ -81,6 +71,8 @@ impl Check<CheckContext<'_>> for JustifiedOutages {
 
 #[cfg(test)]
 mod tests {
+    use bruit_core::NodeId;
+
     use core::time::Duration;
 
     use bruit_core::quorum::{Roster, RosterChange};
@@ -92,11 +84,7 @@ mod tests {
     #[test]
     fn outage_without_a_fault_is_detected() {
         let ids = || vec![NodeId(2)];
-        for state in [
-            RegisterState::NeedsRecovery(ids()),
-            RegisterState::OldRelease(ids()),
-            RegisterState::TooManyVoters,
-        ] {
+        for state in [RegisterState::NeedsRecovery(ids()), RegisterState::TooManyVoters] {
             Fixture::new(2, "CR6")
                 .notices(0, &Notice::RegisterState(state))
                 .assert_violation("no fault explains");

@@ -12,7 +12,7 @@ use crate::checks::context::CheckContext;
 use crate::checks::election::token;
 use crate::checks::steady::Steady;
 use crate::checks::world::voters_of;
-use crate::kernel::{Check, Happening, Violation, is_old_release};
+use crate::kernel::{Check, Happening, Violation};
 
 /// The number of round trips that must fit into the request timeout, so that it leaves time for retries.
 const ROUND_TRIPS_MIN: u32 = 20;
@@ -34,10 +34,7 @@ pub(crate) struct RegisterProgress {
 
 /// Returns whether only an operator can end this state. CR6 checks that a fault has caused it.
 const fn needs_operator(state: &RegisterState) -> bool {
-    matches!(
-        state,
-        RegisterState::NeedsRecovery(_) | RegisterState::OldRelease(_) | RegisterState::TooManyVoters
-    )
+    matches!(state, RegisterState::NeedsRecovery(_) | RegisterState::TooManyVoters)
 }
 
 /// Returns the current steady period if it began by `before`, and all members can exchange register messages.
@@ -48,9 +45,7 @@ pub(super) fn steady_for_registers(before: Time, cx: &CheckContext<'_>) -> Optio
     let generation = nodes().next()?.quorum().generation();
     let shares_roster =
         nodes().all(|node| node.quorum().generation() == generation && !node.quorum().is_unverified());
-    // An older release does not forward register messages.
-    let lacks_route = steady.has_broken_link && nodes().any(is_old_release);
-    (shares_roster && !lacks_route).then_some(steady)
+    shares_roster.then_some(steady)
 }
 
 impl RegisterProgress {

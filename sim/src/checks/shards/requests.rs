@@ -1,7 +1,6 @@
 //! CH6 to CH8: a request is taken at most once, only by an owner, and its result is true (rule J4).
 //!
-//! A request is identified by the serial number of its generated payload, because its id changes on the way to
-//! an earlier release.
+//! A request is identified by the serial number of its generated payload.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,8 +84,6 @@ impl TrueResults {
 
         let reply = match result {
             Ok(response) => RequestReply::Response(response.clone()),
-            // A member of an earlier release cannot send a long response.
-            Err(RequestFailure::Failed(reason)) if reason.starts_with("response too long") => return None,
             Err(RequestFailure::Failed(reason)) => RequestReply::Failed(reason.clone()),
             Err(failure) if failure.is_unhandled() => {
                 self.unhandled.insert(serial);

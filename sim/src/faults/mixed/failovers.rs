@@ -34,9 +34,7 @@ impl Builder {
         if !has_faults {
             return self.resign_in_stable_cluster();
         }
-        if self.random.chance(200_000) {
-            self.act(Duration::ZERO, Op::Downgrades);
-        }
+        self.skip_draw();
         if self.random.chance(600_000) {
             self.failovers();
         }

@@ -6,7 +6,6 @@ use bruit_core::Command;
 use bruit_core::registers::RegisterRequest;
 use serde_json::json;
 
-use super::lasting::LASTING_LEASES;
 use super::{Builder, WARM_UP};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::{FenceSource, Memory, Op, RegisterAction};
@@ -58,11 +57,6 @@ impl Builder {
         let healing = self.plan.safety - Duration::from_millis(1);
         self.act(WARM_UP, Op::Every { period, until: healing, ops: ops[..1].to_vec() });
         self.act(healing, Op::Every { period, until, ops: ops.to_vec() });
-
-        // A voter of an earlier release could block the registers for the rest of the run.
-        if self.plan.acts.iter().any(|act| matches!(act.op, Op::Former { .. } | Op::Downgrades)) {
-            self.act(self.plan.safety - self.lease() * LASTING_LEASES, Op::Upgrade);
-        }
     }
 
     /// Writes a key that no other request changes, so that its value must stay on the disks (check CR5).

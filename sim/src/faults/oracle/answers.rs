@@ -8,7 +8,7 @@ use bruit_core::shards::View;
 use bruit_core::{Command, Node, Notice};
 
 use crate::base::Index;
-use crate::kernel::{Cluster, Happening, Sim, Violation, is_old_release};
+use crate::kernel::{Cluster, Happening, Sim, Violation};
 
 /// Each shard is asked by this many members, which differ from shard to shard.
 const SENDERS_PER_SHARD: usize = 2;
@@ -34,7 +34,7 @@ impl Answered {
 /// Returns the probes whose shard has an owner that its sender knows as a live member.
 pub(super) fn probes(cluster: &Cluster<Node>, set: &str) -> BTreeSet<Probe> {
     let participant = |index| {
-        let node = cluster.node(index).filter(|node| !is_old_release(node))?;
+        let node = cluster.node(index)?;
         Some((index, node, node.shards(set)?))
     };
     let members: Vec<(Index, &Node, View<'_>)> = cluster.running().filter_map(participant).collect();

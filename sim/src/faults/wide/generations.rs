@@ -17,11 +17,14 @@ const OPERATOR: Index = Index(0);
 
 /// Picks one or two kinds of generation fault, and adds elections in half of the plans.
 pub(super) fn kinds(random: &mut Random) -> Vec<Kind> {
-    let mut kinds = vec![Kind::LIVES[random.position(Kind::LIVES.len())]];
-    let other = Kind::LIVES[random.position(Kind::LIVES.len())];
-    if other != kinds[0] && are_compatible(kinds[0], other) {
-        kinds.push(other);
-    }
+    let first = loop {
+        if let Some(kind) = draw_kind(random) {
+            break kind;
+        }
+    };
+
+    let mut kinds = vec![first];
+    kinds.extend(draw_kind(random).filter(|other| *other != first && are_compatible(first, *other)));
     if random.chance(500_000) {
         kinds.push(Kind::Elections);
     }
@@ -29,16 +32,17 @@ pub(super) fn kinds(random: &mut Random) -> Vec<Kind> {
     kinds
 }
 
-/// Returns whether two fault kinds may share a plan. Some pairs are excluded because bruit cannot protect
-/// against them:
-///
-/// - Members without generation support adopt the higher roster version, even from a stale disk.
-/// - Members without a roster can recognise another cluster's disk only by its cluster name.
+/// Draws a kind of generation fault, or none with the same probability as each kind.
+fn draw_kind(random: &mut Random) -> Option<Kind> {
+    Kind::LIVES.get(random.position(Kind::LIVES.len() + 1)).copied()
+}
+
+/// Returns whether two fault kinds may share a plan. Members without a roster can recognise another cluster's
+/// disk only by its cluster name, so bruit cannot protect them against foreign disks.
 fn are_compatible(one: Kind, other: Kind) -> bool {
     let has = |kind| one == kind || other == kind;
-    let suits_old_versions = has(Kind::FullStops) || has(Kind::ForcedRosters);
     let is_without_roster = has(Kind::FirstRosters) || has(Kind::FullStops) || has(Kind::Rebuilds);
-    (suits_old_versions || !has(Kind::FormerMembers)) && !(is_without_roster && has(Kind::ForeignDisks))
+    !(is_without_roster && has(Kind::ForeignDisks))
 }
 
 impl ExtraFaultsBuilder {
@@ -50,10 +54,6 @@ impl ExtraFaultsBuilder {
             Kind::ForcedRosters => self.forced_rosters(),
             Kind::FullStops => self.whole_cluster_crashes(),
             Kind::Rebuilds => self.rebuilds(),
-            Kind::FormerMembers => {
-                let nodes = self.builder.random_group();
-                self.act(Duration::ZERO, Op::Former { nodes });
-            }
             _ => {}
         }
     }

@@ -94,23 +94,6 @@ impl ExtraFaultsBuilder {
         }
     }
 
-    /// Lets another member imitate an earlier release in place of the gateway. That release has no KV store,
-    /// so no KV data would pass between members that only the gateway connects.
-    pub(super) fn keep_gateway_current(&mut self) {
-        if !self.plan.kinds.iter().any(|kind| matches!(kind, Kind::Faces | Kind::Translators)) {
-            return;
-        }
-
-        for act in &mut self.builder.acts {
-            if let Op::Former { nodes } = &mut act.op {
-                nodes.retain(|node| *node != GATEWAY);
-                if nodes.is_empty() {
-                    nodes.push(Index(GATEWAY.0 + 1));
-                }
-            }
-        }
-    }
-
     /// Picks a non-empty group of at most `1 / divisor` of the members, excluding the first member.
     fn random_non_gateways(&mut self, divisor: u32) -> Vec<Index> {
         let mut nodes: Vec<Index> = (1..self.plan.nodes).map(Index).collect();

@@ -59,9 +59,8 @@ fn had_effect(kind: Kind, applied: &Applied) -> bool {
         Kind::LateNames => applied.peers_added,
         Kind::Renewals => applied.leaves,
         Kind::Locks => applied.locks,
-        // These kinds always have an effect, because every datagram has a delay and every member runs
-        // some version.
-        Kind::Delays | Kind::FormerMembers => 1,
+        // Every datagram has a delay.
+        Kind::Delays => 1,
         Kind::Split
         | Kind::Isolation
         | Kind::OneWay

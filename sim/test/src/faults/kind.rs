@@ -147,8 +147,6 @@ kinds! {
         /// All members stop, and most lose their disks. An operator creates a new first roster (list of
         /// voters). The remaining members then return with their old disks.
         Rebuilds = "rebuilds",
-        /// Some members run an older version that does not support cluster generations.
-        FormerMembers = "former-members",
     ]
     ROADS: [
         /// Some members are in a separate network, and one member connects the two networks.

@@ -102,7 +102,7 @@ impl<P: Process> Sim<P> {
                 let writes = self.generate_writes(node, keys, bytes, ttl, expect);
                 self.command(node, Command::Kv(writes))
             }
-            // Skip the query if the member simulates an earlier version, which has no query command.
+            // Skip the query if the member has no data layer.
             Op::Query { node, .. } | Op::QueryTo { node, .. }
                 if self.cluster.node(node).is_some_and(|node| !node.kv().is_kept()) =>
             {
@@ -122,11 +122,9 @@ impl<P: Process> Sim<P> {
                 self.command(node, Command::ChangeRoster(RosterChange::Replace(roster)))
             }
             // These operations already took effect when the nodes were created.
-            Op::Former { .. }
-            | Op::Set { .. }
+            Op::Set { .. }
             | Op::SetFor { .. }
             | Op::TinyLimits
-            | Op::Downgrades
             | Op::WithoutCoordination { .. }
             | Op::MembershipOnly => Ok(()),
             Op::HandOver { leaves, lasts } => self.hand_over(leaves, lasts),
@@ -185,7 +183,6 @@ impl<P: Process> Sim<P> {
                 self.cluster.entries[node.get()].host.rare_results.due = results.into_iter().collect();
                 Ok(())
             }
-            Op::Upgrade => self.upgrade(),
             // The trial reads this operation from its plan.
             Op::HealQuorumFirst => Ok(()),
         }

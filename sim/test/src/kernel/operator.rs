@@ -3,12 +3,12 @@
 use core::time::Duration;
 
 use bruit_core::quorum::RosterChange;
-use bruit_core::{Admission, Command, Node, NodeId, Phase};
+use bruit_core::{Admission, Command, NodeId, Phase};
 
 use super::applied::Applied;
 use super::assertion::Assertion;
 use super::check::Violation;
-use super::happening::{Happening, Memory};
+use super::happening::Happening;
 use super::op::Op;
 use super::sim::Sim;
 use crate::base::Index;
@@ -16,12 +16,6 @@ use crate::process::{Answers, Epochs, Process, WallClock};
 
 /// Selects the counter to increment when a command is accepted.
 pub(super) type Counter = fn(&mut Applied) -> &mut u64;
-
-/// Returns whether a node imitates an earlier release. None of those releases has registers.
-#[doc(hidden)]
-pub fn is_old_release(node: &Node) -> bool {
-    node.locks().imitates_earlier_release()
-}
 
 impl<P: Process> Sim<P> {
     /// Sets how a process chooses its [epoch](Epochs) at each boot; [`Epochs::Boots`] by default. Call this
@@ -115,23 +109,6 @@ impl<P: Process> Sim<P> {
         let expired_at = self.cluster.now + node.config().election.grant();
         self.schedule(expired_at, Op::Expect { that: Assertion::Leaders(1), within });
         self.crash(index)
-    }
-
-    /// Restarts the members of earlier releases with the current one. A member that has left stays away.
-    pub(super) fn upgrade(&mut self) -> Result<(), Violation> {
-        let Some(factory) = self.upgraded_factory.take() else { return Ok(()) };
-        self.factory = factory;
-
-        let needs_restart = |node: &Node| {
-            is_old_release(node) && !matches!(node.phase(), Phase::Leaving | Phase::Left | Phase::Ended)
-        };
-        for index in (0..self.cluster.len()).map(Index::new) {
-            if self.cluster.node(index).is_some_and(needs_restart) {
-                self.crash(index)?;
-                self.restart(index, Memory::Disk)?;
-            }
-        }
-        Ok(())
     }
 
     /// Returns the counter for a command, or `None` if the command is not counted.

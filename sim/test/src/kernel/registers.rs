@@ -5,7 +5,6 @@ use bruit_core::{Command, Node, NodeId, Phase};
 
 use super::check::Violation;
 use super::op::RegisterAction;
-use super::operator::is_old_release;
 use super::sim::Sim;
 use crate::base::Index;
 use crate::process::Process;
@@ -63,16 +62,13 @@ impl<P: Process> Sim<P> {
         }
 
         let is_lost = |id: &NodeId| {
-            let is_replica =
-                |node: &Node| node.id() == *id && node.phase() == Phase::Running && !is_old_release(node);
+            let is_replica = |node: &Node| node.id() == *id && node.phase() == Phase::Running;
             !leader.quorum().votes(*id) && !self.cluster.nodes().any(|(_, node)| is_replica(node))
         };
         let is_needed = match leader.registers().state() {
             // Check CR6 fails the run unless an injected fault explains this state.
             Some(RegisterState::NeedsRecovery(_)) => true,
-            Some(RegisterState::WaitingFor(ids) | RegisterState::OldRelease(ids)) => {
-                may_force && !ids.is_empty() && ids.iter().all(is_lost)
-            }
+            Some(RegisterState::WaitingFor(ids)) => may_force && !ids.is_empty() && ids.iter().all(is_lost),
             _ => false,
         };
 

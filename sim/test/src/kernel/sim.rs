@@ -52,9 +52,6 @@ pub struct Sim<P> {
     pub(super) engine: Engine,
     pub(super) checks: Vec<Box<dyn Check<Cluster<P>>>>,
     pub(super) factory: Factory<P>,
-    /// Replaces `factory` at an [`Op::Upgrade`].
-    #[doc(hidden)]
-    pub upgraded_factory: Option<Factory<P>>,
     /// The leases that [`Op::SetLease`] has chosen.
     pub(super) leases: BTreeMap<Index, Duration>,
     pub(super) crash_point: Option<CrashPoint>,
@@ -112,11 +109,7 @@ impl<P> fmt::Debug for Sim<P> {
 /// Cloning forks the run: the clone continues exactly as the original would. The checks are not cloned.
 impl<P: Process + Clone> Clone for Sim<P> {
     fn clone(&self) -> Self {
-        Self {
-            upgraded_factory: self.upgraded_factory.clone(),
-            crashed: self.crashed.clone(),
-            ..self.fork(P::clone, Arc::clone(&self.factory), self.applier)
-        }
+        Self { crashed: self.crashed.clone(), ..self.fork(P::clone, Arc::clone(&self.factory), self.applier) }
     }
 }
 
@@ -142,7 +135,6 @@ impl<P> Sim<P> {
             engine: self.engine.clone(),
             checks: Vec::new(),
             factory,
-            upgraded_factory: None,
             leases: self.leases.clone(),
             crash_point: self.crash_point.clone(),
             applier,
@@ -197,7 +189,6 @@ impl<P: Process> Sim<P> {
             shard_sets: Vec::new(),
             is_new_cluster: false,
             reboots_hosts: false,
-            upgraded_factory: None,
             leases: BTreeMap::new(),
             crash_point: None,
             applied: Applied::default(),

@@ -6,7 +6,6 @@
 //! - Each request reaches any subset of the voters immediately. Some requests also arrive late, or again.
 //! - The leader changes the roster by one voter, once a majority has the previous roster (rule E2). The other
 //!   voters adopt it at any later time. A restart loses all state, and may lose the latest roster.
-//! - An old voter, of a release without summaries, ignores trailers and sends none.
 //! - Each leader leaves a final summary, which reaches every later leader (rule E37).
 //! - Time advances only before an election, by a whole lease. Rounds rise, and elections do not overlap.
 //!   `timing_model` has neither restriction.
@@ -44,7 +43,6 @@ struct Budget {
 struct World {
     /// The voters of each version of the roster.
     rosters: &'static [NodeSet],
-    legacy_nodes: NodeSet,
     /// The voters that have promised a later round to a losing candidate, and so refuse the first leader.
     refusing_voters: NodeSet,
     budget: Budget,
@@ -169,10 +167,6 @@ impl World {
         nodes(self.rosters[roster]).count() / 2 + 1
     }
 
-    const fn is_legacy(&self, node: usize) -> bool {
-        self.legacy_nodes >> node & 1 == 1
-    }
-
     /// Sends the leader's request to the leader itself and to the voters in `to`. Returns the follow-up
     /// request.
     fn send(&self, state: &mut State, vote_request: VoteRequest, to: NodeSet) -> Option<VoteRequest> {
@@ -215,11 +209,7 @@ impl World {
         }
 
         let vote = vote?;
-        let trailer = if self.is_legacy(to) {
-            LeaseTrailer::default()
-        } else {
-            voter.summary_store.trailer(vote_request.step, vote.granted, now).unwrap_or_default()
-        };
+        let trailer = voter.summary_store.trailer(vote_request.step, vote.granted, now).unwrap_or_default();
         leader.publisher.on_cookie(id(to), trailer.cookie);
 
         let sent = leader.proposer.request(vote.ticket)?.sent;
@@ -249,11 +239,6 @@ impl World {
         leader.version += u64::from(is_counted && leader.counts_lock != counts_lock);
         leader.counts_lock = counts_lock;
         state.is_held &= is_counted;
-
-        if self.is_legacy(leader.node) {
-            state.is_held = is_counted;
-            return;
-        }
 
         let mut summary = LockSummary::default();
         if is_counted {
@@ -286,10 +271,9 @@ impl World {
         state.leader.proposer.leads(state.now)?;
 
         let inherited = state.leader.promises.take(LEASE, state.now);
-        let inherited = if self.is_legacy(node) { None } else { inherited };
         state.inherited = inherited.map(|inherited| inherited.summary.counters().next().is_some());
         state.leader.counts_lock = state.inherited;
-        state.is_freed = state.deliver_final_summaries() && !self.is_legacy(node);
+        state.is_freed = state.deliver_final_summaries();
         Some(())
     }
 
@@ -307,8 +291,7 @@ impl World {
         let Leader { node, counts_lock, .. } = state.leader;
         // The model needs no step for granting a lock without a summary, because the lock can already be held
         // in the initial state.
-        let is_legacy = self.is_legacy(node);
-        let changed = Some(counts_lock.map_or(is_legacy, |counts_lock| !counts_lock));
+        let changed = Some(counts_lock == Some(false));
         for to in self.receivers(state, node) {
             if state.budget.renewals > 0 {
                 actions.extend([counts_lock, changed].map(|counts_lock| Action::Renew { counts_lock, to }));
@@ -527,11 +510,10 @@ impl State {
 }
 
 /// Checks a model that is limited to the given numbers of renewals, late requests, restarts and elections.
-fn check(rosters: &'static [NodeSet], legacy_nodes: NodeSet, budget: [u8; 4]) {
+fn check(rosters: &'static [NodeSet], budget: [u8; 4]) {
     let [renewals, late_deliveries, restarts, elections] = budget;
     search(World {
         rosters,
-        legacy_nodes,
         refusing_voters: 0,
         budget: Budget { renewals, late_deliveries, restarts, elections },
     });
@@ -549,7 +531,7 @@ fn search(world: World) {
 fn held_lock_survives_failover_even_if_a_voter_refused_lease_renewals() {
     for (late_deliveries, restarts, elections) in [(1, 1, 1), (1, 0, 2)] {
         let budget = Budget { renewals: 2, late_deliveries, restarts, elections };
-        search(World { rosters: &[0b111], legacy_nodes: 0, refusing_voters: 0b100, budget });
+        search(World { rosters: &[0b111], refusing_voters: 0b100, budget });
     }
 }
 
@@ -557,36 +539,35 @@ fn held_lock_survives_failover_even_if_a_voter_refused_lease_renewals() {
 #[test]
 #[ignore = "long"]
 fn successor_inherits_held_lock_despite_restarts_and_late_requests() {
-    check(&[0b111], 0, [2, 2, 2, 1]);
+    check(&[0b111], [2, 2, 2, 1]);
 }
 
 // Rule E24.
 #[test]
 #[ignore = "long"]
-fn held_lock_survives_failover_between_different_software_versions() {
-    check(&[0b111], 0, [2, 0, 1, 2]);
-    check(&[0b111], 0b010, [1, 1, 0, 2]);
+fn held_lock_survives_two_failovers() {
+    check(&[0b111], [2, 0, 1, 2]);
 }
 
 // Rules E2 and E24.
 #[test]
 #[ignore = "long"]
 fn successor_inherits_held_lock_when_voter_is_added() {
-    check(&[0b0111, 0b1111], 0, [3, 0, 1, 1]);
+    check(&[0b0111, 0b1111], [3, 0, 1, 1]);
 }
 
 // Rules E2 and E24.
 #[test]
 #[ignore = "long"]
 fn successor_inherits_held_lock_when_voter_is_removed_or_replaced() {
-    check(&[0b111, 0b011], 0, [2, 1, 1, 1]);
-    check(&[0b0111, 0b0011, 0b1011], 0, [3, 0, 1, 1]);
+    check(&[0b111, 0b011], [2, 1, 1, 1]);
+    check(&[0b0111, 0b0011, 0b1011], [3, 0, 1, 1]);
 }
 
 // Rule E37.
 #[test]
 #[ignore = "long"]
 fn final_summary_is_ignored_if_another_lease_lay_in_between() {
-    check(&[0b111], 0, [1, 1, 1, 2]);
-    check(&[0b111, 0b011], 0, [2, 0, 0, 2]);
+    check(&[0b111], [1, 1, 1, 2]);
+    check(&[0b111, 0b011], [2, 0, 0, 2]);
 }

@@ -12,7 +12,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{Env, IncomingRequest, LeaveOrder, Outcome, Voter};
+use super::{Env, IncomingRequest, Outcome, Voter};
 use crate::api::action::Action;
 use crate::api::boot::Boot;
 use crate::api::config::{ElectionConfig, ElectionMode};
@@ -343,8 +343,7 @@ impl World {
         let cookie =
             process.voter.summary_store().trailer(step, true, now).map_or(0, |trailer| trailer.cookie);
         let trailer = LeaseTrailer { cookie, summary: &summary };
-        let outcome = process
-            .call(now, |voter, env, out| voter.on_request(request, trailer, LeaveOrder::Known, env, out));
+        let outcome = process.call(now, |voter, env, out| voter.on_request(request, trailer, env, out));
 
         let is_granted = matches!(outcome, Outcome::Handled(Some(vote)) if vote.granted);
         if is_granted

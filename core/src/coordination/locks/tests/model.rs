@@ -7,7 +7,6 @@
 //!   The model in `election/tests/summary_model.rs` checks that the voters never report less.
 //! - A leader that resigns first applies further unlocks, but grants and confirms nothing (rule E35).
 //! - A former leader computes its final summary at any later time, and may repeat its grants (rule E37).
-//! - An old leader, of a release without summaries, ignores TTLs and grants without an acknowledgement.
 
 use alloc::collections::BTreeSet;
 use core::time::Duration;
@@ -57,7 +56,6 @@ struct Budget {
 struct World {
     members: &'static [Member],
     budget: Budget,
-    has_legacy_leaders: bool,
     has_hand_overs: bool,
     has_final_summaries: bool,
     /// How many times the leader repeats a grant that the requester has not acknowledged. With 0, it never
@@ -92,7 +90,6 @@ struct State {
     table: LockTable,
     /// The table of the previous leader, until its final summary has arrived.
     former_table: Option<LockTable>,
-    is_legacy: bool,
     /// Whether the leader has stepped down, but has not released its lease yet.
     is_closing: bool,
     leads_since: Time,
@@ -121,8 +118,6 @@ enum Inheritance {
     Acknowledged,
     Latest,
     Maximum,
-    /// The new leader runs an earlier release.
-    Legacy,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,10 +184,7 @@ impl World {
 
     fn grant(&self, state: &mut State, name: &str) {
         let availability = if state.is_closing { Availability::Absent } else { Availability::Healthy };
-        let mut winner = state.table.grant(name, |_| availability, state.now);
-        if state.is_legacy && !state.table.counters.take_pending(u64::MAX).is_empty() {
-            winner = winner.or_else(|| state.table.grant(name, |_| Availability::Healthy, state.now));
-        }
+        let winner = state.table.grant(name, |_| availability, state.now);
 
         if let Some(winner) = winner {
             if state.table.lease > LOCK_TOKENS && state.now == state.leads_since {
@@ -211,7 +203,7 @@ impl World {
         }
 
         let requester = Requester { id: NodeId(member as u64 + 1), boot: 7, sent: sent.as_nanos() };
-        let reservation = Reservation::for_ttl(if state.is_legacy { LONG_TTL } else { ttl }, &SETTINGS);
+        let reservation = Reservation::for_ttl(ttl, &SETTINGS);
         if state.table.on_request(requester, entry, reservation, state.now).is_some() {
             self.grant(state, entry.name);
             if says == LockOp::Nothing || !state.is_closing && !state.table.counters.is_pending(entry.name) {
@@ -324,7 +316,7 @@ impl World {
         }
 
         if let Some(latest) = state.table.counters.take_summary(&SETTINGS, state.now) {
-            state.latest = if state.is_legacy { None } else { Some(latest) };
+            state.latest = Some(latest);
         }
 
         // Request and response times only schedule retransmissions, so they are cleared to merge states.
@@ -350,7 +342,7 @@ impl State {
         let acknowledged = self.acknowledged.take();
         let latest = self.latest.take().map(|(_, summary)| summary);
         self.inherited = match inheritance {
-            Inheritance::Nothing | Inheritance::Legacy => None,
+            Inheritance::Nothing => None,
             Inheritance::Acknowledged => acknowledged,
             Inheritance::Latest => latest,
             Inheritance::Maximum => latest.map(|mut latest| {
@@ -361,7 +353,6 @@ impl State {
             }),
         };
 
-        self.is_legacy = inheritance == Inheritance::Legacy;
         self.is_closing = false;
         self.leads_since = self.now;
         self.table.begin(self.table.lease + LOCK_TOKENS, self.inherited.as_ref(), &SETTINGS, self.now);
@@ -383,7 +374,6 @@ impl Model for World {
             now: Time::ZERO + LEASE,
             table,
             former_table: None,
-            is_legacy: self.has_legacy_leaders,
             is_closing: false,
             leads_since: Time::ZERO,
             inherited: None,
@@ -442,7 +432,6 @@ impl Model for World {
 
             let all =
                 [Inheritance::Nothing, Inheritance::Acknowledged, Inheritance::Latest, Inheritance::Maximum];
-            let all = all.into_iter().chain(self.has_legacy_leaders.then_some(Inheritance::Legacy));
             actions.extend(all.map(|inheritance| (Step::FailOver(inheritance), None)));
         }
     }
@@ -494,17 +483,10 @@ impl Model for World {
 }
 
 /// Checks a model that is limited to the given numbers of commands, repeats, delays, successors and ticks.
-fn check(members: &'static [Member], budget: [u8; 5], has_legacy_leaders: bool, grant_repeats: u8) {
+fn check(members: &'static [Member], budget: [u8; 5], grant_repeats: u8) {
     let [commands, repeats, delays, successors, ticks] = budget;
     let budget = Budget { commands, repeats, delays, successors, ticks };
-    search(World {
-        members,
-        budget,
-        has_legacy_leaders,
-        has_hand_overs: false,
-        has_final_summaries: false,
-        grant_repeats,
-    });
+    search(World { members, budget, has_hand_overs: false, has_final_summaries: false, grant_repeats });
 }
 
 fn search(world: World) {
@@ -526,8 +508,8 @@ const fn waiter(name: &'static str, ttl: Duration) -> Member {
 #[ignore = "long"]
 fn lock_never_has_two_holders() {
     const MEMBERS: &[Member] = &[waiter("x", LONG_TTL), waiter("x", LONG_TTL)];
-    check(MEMBERS, [3, 0, 2, 1, 0], false, 8);
-    check(MEMBERS, [2, 1, 1, 1, 5], false, 0);
+    check(MEMBERS, [3, 0, 2, 1, 0], 8);
+    check(MEMBERS, [2, 1, 1, 1, 5], 0);
 }
 
 // Rule E24.
@@ -535,8 +517,8 @@ fn lock_never_has_two_holders() {
 #[ignore = "long"]
 fn locks_with_colliding_hashes_stay_exclusive_across_three_leaders() {
     const MEMBERS: &[Member] = &[holder("x", LONG_TTL), holder("y", LONG_TTL), waiter("y", SHORT_TTL)];
-    check(MEMBERS, [3, 1, 1, 2, 0], false, 8);
-    check(MEMBERS, [2, 1, 0, 2, 3], false, 8);
+    check(MEMBERS, [3, 1, 1, 2, 0], 8);
+    check(MEMBERS, [2, 1, 0, 2, 3], 8);
 }
 
 // Rule E24.
@@ -544,15 +526,15 @@ fn locks_with_colliding_hashes_stay_exclusive_across_three_leaders() {
 #[ignore = "long"]
 fn successor_continues_the_wait_for_unknown_locks() {
     const MEMBERS: &[Member] = &[holder("x", LONG_TTL), waiter("x", LONG_TTL)];
-    check(MEMBERS, [2, 2, 0, 2, 6], false, 8);
+    check(MEMBERS, [2, 2, 0, 2, 6], 8);
 }
 
 // Rule E19.
 #[test]
 #[ignore = "long"]
-fn lock_is_exclusive_with_mixed_ttls_and_legacy_leaders() {
+fn lock_is_exclusive_with_mixed_ttls() {
     const MEMBERS: &[Member] = &[holder("x", SHORT_TTL), waiter("x", LONG_TTL)];
-    check(MEMBERS, [2, 1, 1, 2, 2], true, 8);
+    check(MEMBERS, [2, 1, 1, 2, 2], 8);
 }
 
 // Rule E35.
@@ -564,7 +546,6 @@ fn locks_stay_exclusive_if_a_resigned_leader_applies_unlocks() {
     search(World {
         members: MEMBERS,
         budget,
-        has_legacy_leaders: false,
         has_hand_overs: true,
         has_final_summaries: false,
         grant_repeats: 8,
@@ -581,7 +562,6 @@ fn locks_stay_exclusive_with_final_summaries_and_repeated_grants() {
         search(World {
             members: MEMBERS,
             budget: Budget { commands, repeats, delays, successors, ticks },
-            has_legacy_leaders: false,
             has_hand_overs: false,
             has_final_summaries: true,
             grant_repeats: 8,

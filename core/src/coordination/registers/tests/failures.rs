@@ -9,7 +9,7 @@ use crate::api::command::Command;
 use crate::api::error::Rejected;
 use crate::api::event::Event;
 use crate::base::id::{NodeId, Slot};
-use crate::coordination::registers::RegisterState::{NeedsRecovery, OldRelease, WaitingFor};
+use crate::coordination::registers::RegisterState::{NeedsRecovery, NoLeader, WaitingFor};
 use crate::coordination::registers::{LogLoss, Recovery, RegisterError, RegisterRequest, RegisterResponse};
 use crate::membership::quorum::RosterChange;
 use crate::node::Node;
@@ -297,28 +297,42 @@ fn recovery_without_data_lets_the_driver_back_up_the_old_table() {
     assert!(cluster.has_replaced_its_table(1));
 }
 
+// Rules B5 and I7.
 #[test]
-fn error_names_the_old_voter_that_blocks_creation() {
+fn creation_waits_for_a_refused_voter_until_it_has_lost_its_vote() {
     let mut cluster = Cluster::unused(|_| {});
-    cluster.restart_as(&[1], Node::without_registers);
+    cluster.restart_as(&[1], Node::with_unsupported_record);
+    assert_eq!(cluster.get(), unavailable(WaitingFor(node_ids(&[1]))), "its disk may have the only copy");
 
-    let error = cluster.get().expect_err("creation needs all voters");
-    assert_eq!(
-        cluster.lan.nodes[&4].explain_register_error(&error),
-        "registers unavailable: a release without registers runs on node-1; upgrade to 0.1.3 or later"
-    );
+    cluster.change_voters(&[2, 3]);
+    cluster.put("first");
 }
 
+// Rule B5.
 #[test]
-fn registers_survive_a_downgrade_of_all_voters() {
-    let mut cluster = Cluster::new();
-    cluster.restart_as(&[1], Node::without_registers);
-    cluster.put("second");
-    cluster.restart_as(&[2, 3], Node::without_registers);
-    assert_eq!(cluster.get(), unavailable(OldRelease(node_ids(&[cluster.leader()]))));
+fn majority_serves_without_a_refused_voter() {
+    // Member 3 is the leader.
+    for refused in [1, 3] {
+        let mut cluster = Cluster::new();
+        cluster.restart_as(&[refused], Node::with_unsupported_record);
+        assert_eq!(cluster.value(), "first");
+        cluster.put("second");
 
-    cluster.restart(&[1, 2, 3]);
-    assert_eq!(cluster.value(), "second");
+        cluster.restart(&[2]);
+        assert_eq!(cluster.value(), "second");
+    }
+}
+
+// Rule B5.
+#[test]
+fn refused_voter_does_not_complete_a_majority() {
+    let mut cluster = Cluster::new();
+    cluster.crash(2);
+    cluster.restart_as(&[1], Node::with_unsupported_record);
+    assert_eq!(cluster.get(), unavailable(NoLeader));
+
+    cluster.restart(&[1]);
+    assert_eq!(cluster.value(), "first");
 }
 
 #[test]

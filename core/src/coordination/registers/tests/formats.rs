@@ -26,17 +26,17 @@ const fn stamp(index: u64) -> Stamp {
     Stamp { era: 9, ballot: BALLOT, index }
 }
 
-/// Returns one message of each kind, with keys, values, blobs and replica sets of the given sizes. `trailing`
-/// is the value of the fields that earlier releases omit.
+/// Returns one message of each kind, with keys, values, blobs and replica sets of the given sizes. The optional
+/// fields are present if `trailing` is.
 fn messages(
     key_len: usize,
     value_len: usize,
     blob_len: usize,
     replicas: usize,
-    trailing: Option<u32>,
+    trailing: Option<()>,
 ) -> Vec<Message> {
-    let table_id = trailing;
-    let gaps = trailing.map(|_| vec![Gap { first: 2, last: 3 }; if replicas == 1 { 1 } else { GAPS_MAX }]);
+    let table_id = 8;
+    let gaps = trailing.map(|()| vec![Gap { first: 2, last: 3 }; if replicas == 1 { 1 } else { GAPS_MAX }]);
     let key = "k".repeat(key_len);
     let value = vec![b'v'; value_len];
     let blob = || Blob::Inline(vec![7; blob_len]);
@@ -58,9 +58,9 @@ fn messages(
         Status { process: PROCESS, promised: BALLOT, stamp: stamp(2), has_disk: true, ..Status::default() };
 
     vec![
-        Message::Request { boot: 1, seq: 3, floor: 2, term: BALLOT, request, time_left: trailing },
+        Message::Request { boot: 1, seq: 3, floor: 2, term: BALLOT, request, time_left: 8 },
         Message::Poll { boot: 1, number: 2, term: BALLOT, seqs: vec![3] },
-        reply(Reply::Done { seq: 3, outcome: Outcome::Listed(blob()), had_room: trailing.map(|_| true) }),
+        reply(Reply::Done { seq: 3, outcome: Outcome::Listed(blob()), had_room: trailing.map(|()| true) }),
         reply(Reply::NotExecuted { seq: 3, term: BALLOT }),
         reply(Reply::Missing { seq: 3, poll: 2 }),
         reply(Reply::State { term: BALLOT, state: RegisterState::WaitingFor(vec![NodeId(2); replicas]) }),
@@ -113,19 +113,22 @@ fn messages_and_slots_match_their_golden_bytes() {
 
 // Rules G5 and I12.
 #[test]
-fn trailing_fields_only_extend_the_released_messages() {
-    for (released, current) in messages(1, 1, 1, 1, None).iter().zip(messages(1, 1, 1, 1, Some(8))) {
+fn trailing_fields_only_extend_their_messages() {
+    for (short, current) in messages(1, 1, 1, 1, None).iter().zip(messages(1, 1, 1, 1, Some(()))) {
         let extension: &[u8] = match current {
-            Message::Request { .. } | Message::Accept(_) | Message::Ack(_) => &[8, 0, 0, 0],
             Message::Reply { reply: Reply::Done { .. }, .. } => &[1],
             Message::Transfer(Transfer::Open { .. }) => &[1, 2, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0],
-            Message::Poll { .. } | Message::Reply { .. } | Message::Prepare { .. } | Message::Transfer(_) => {
-                &[]
-            }
+            Message::Request { .. }
+            | Message::Accept(_)
+            | Message::Ack(_)
+            | Message::Poll { .. }
+            | Message::Reply { .. }
+            | Message::Prepare { .. }
+            | Message::Transfer(_) => &[],
         };
 
-        assert_eq!(current.encode(), [&released.encode(), extension].concat());
-        assert_eq!(Message::decode(&released.encode()).as_ref(), Some(released));
+        assert_eq!(current.encode(), [&short.encode(), extension].concat());
+        assert_eq!(Message::decode(&short.encode()).as_ref(), Some(short));
     }
 }
 
@@ -133,7 +136,7 @@ fn trailing_fields_only_extend_the_released_messages() {
 #[test]
 fn largest_messages_fit_into_a_forwarded_datagram() {
     for message in
-        messages(KEY_BYTES_MAX, REGISTER_BYTES_MAX - KEY_BYTES_MAX, FRAGMENT_BYTES, REPLICAS_MAX, Some(8))
+        messages(KEY_BYTES_MAX, REGISTER_BYTES_MAX - KEY_BYTES_MAX, FRAGMENT_BYTES, REPLICAS_MAX, Some(()))
     {
         let bytes = message.encode();
         assert!(bytes.encode().len() <= REGISTER_BATCH_BYTES, "{message:?}");
@@ -177,7 +180,7 @@ fn process_that_started_during_a_round_must_respond_again() {
         let status = Status { process: Process { disk: 1, boot }, ..Status::default() };
         rounds.on_ack(
             NodeId(1),
-            Ack { ballot: BALLOT, ticket, status, sets: Vec::new(), table_id: None },
+            Ack { ballot: BALLOT, ticket, status, sets: Vec::new(), table_id: 0 },
             Time::ZERO,
         );
         rounds.confirm_attendance(&[NodeId(1)])

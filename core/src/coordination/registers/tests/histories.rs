@@ -8,8 +8,6 @@ use crate::api::command::Command;
 use crate::api::error::Rejected;
 use crate::base::id::NodeId;
 use crate::coordination::registers::RegisterState::NeedsRecovery;
-use crate::coordination::registers::lineage::{Finding, Lineage, find_latest};
-use crate::coordination::registers::message::{Ballot, Stamp};
 use crate::coordination::registers::{Recovery, RegisterRequest, RegisterResponse};
 use crate::membership::quorum::RosterChange;
 use crate::node::readiness::Readiness;
@@ -208,18 +206,6 @@ fn copy_that_restored_voters_have_outvoted_is_backed_up() {
         cluster.restart(&[1]);
         assert!(cluster.lan.notices.contains(&(1, Notice::RegistersReplaced { keys })), "{key}");
     }
-}
-
-#[test]
-fn replica_without_a_reported_id_does_not_make_a_second_history_prevail() {
-    let copy = |table_id, round, index| {
-        let stamp = Stamp { era: 0, ballot: Ballot { round, boot: 1 }, index };
-        Lineage { table_id, stamp, is_foreign: false }
-    };
-    let copies =
-        [(NodeId(1), copy(Some(7), 1, 10)), (NodeId(2), copy(None, 2, 11)), (NodeId(3), copy(Some(8), 3, 4))];
-
-    assert_eq!(find_latest(&copies, &node_ids(&[1, 2, 3])), Finding::Undecided);
 }
 
 #[test]

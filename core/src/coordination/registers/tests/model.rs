@@ -36,8 +36,6 @@ const fn node_id(member: usize) -> NodeId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Variant {
     Current,
-    /// Leaders may run 0.1.3: they ignore ids, and evict the id of one table. No operator recovers.
-    OldLeaders,
     /// Tables have no ids.
     WithoutIds,
     /// A table that still has its first replica set may be replaced, even if it has writes.
@@ -64,7 +62,6 @@ struct World {
     terms: u8,
     acknowledged: Bits,
     has_wiped: bool,
-    has_evicted: bool,
     has_recovered: bool,
 }
 
@@ -72,7 +69,6 @@ struct World {
 #[derive(Clone)]
 struct Term {
     leader: usize,
-    is_old_release: bool,
     table: Table,
 }
 
@@ -99,7 +95,7 @@ impl World {
     /// Returns the table with which a creation or a recovery starts.
     fn first_table(&self, from: &Table, era: u64, roster: Bits, variant: Variant) -> Table {
         let mut table = from.clone();
-        table.lineage.table_id = Some(if variant == Variant::WithoutIds { 0 } else { self.terms.into() });
+        table.lineage.table_id = if variant == Variant::WithoutIds { 0 } else { self.terms.into() };
         table.lineage.stamp.era = era;
 
         let seat = |member: usize| (node_id(member), Process { disk: self.replicas[member].disk, boot: 0 });
@@ -108,13 +104,7 @@ impl World {
     }
 
     /// Returns the table that an ordinary takeover continues or creates.
-    fn choose(
-        &self,
-        responders: Bits,
-        roster: Bits,
-        is_old_release: bool,
-        variant: Variant,
-    ) -> Option<Table> {
+    fn choose(&self, responders: Bits, roster: Bits, variant: Variant) -> Option<Table> {
         let tables = || members(responders).map(|member| (node_id(member), &self.replicas[member].table));
         let copies: Vec<_> = tables().map(|(id, table)| (id, table.lineage)).collect();
         let voters: Vec<_> = members(roster).map(node_id).collect();
@@ -124,15 +114,12 @@ impl World {
                 let has_all_voters = roster & !responders == 0;
                 return has_all_voters.then(|| self.first_table(&Table::default(), 0, roster, variant));
             }
-            _ if is_old_release => copies.iter().max_by_key(|(_, copy)| copy.stamp)?.0,
             Finding::Latest(source) | Finding::Prevailing(source) => source,
             Finding::Undecided => return None,
         };
 
         let (_, table) = tables().find(|(id, _)| *id == source)?;
-        let counts = |member: &usize| {
-            is_old_release || table.lineage.may_replace(self.replicas[*member].table.lineage)
-        };
+        let counts = |member: &usize| table.lineage.may_replace(self.replicas[*member].table.lineage);
         let counted = members(responders).filter(counts).map(|member| 1 << member).sum();
         self.has_quorum(&table.set, counted).then(|| table.clone())
     }
@@ -183,23 +170,20 @@ impl Search {
         }
         world.terms += 1;
         let ballot = Ballot { round, boot: world.terms.into() };
-        let term = |mut table: Table, is_old_release| {
+        let term = |mut table: Table| {
             table.lineage.stamp.ballot = ballot;
-            Term { leader, is_old_release, table }
+            Term { leader, table }
         };
 
-        let releases: &[bool] = if self.variant == Variant::OldLeaders { &[false, true] } else { &[false] };
-        for &is_old_release in releases {
-            if let Some(table) = world.choose(responders, roster, is_old_release, self.variant) {
-                self.propose(&world, term(table, is_old_release))?;
-            }
+        if let Some(table) = world.choose(responders, roster, self.variant) {
+            self.propose(&world, term(table))?;
         }
 
-        if self.variant != Variant::OldLeaders && !world.has_recovered && roster & !responders == 0 {
+        if !world.has_recovered && roster & !responders == 0 {
             world.has_recovered = true;
             for source in members(responders) {
                 let table = world.first_table(&world.replicas[source].table, round, roster, self.variant);
-                self.propose(&world, term(table, false))?;
+                self.propose(&world, term(table))?;
             }
         }
         Ok(())
@@ -257,13 +241,7 @@ impl Search {
 
         let mut writing = term.clone();
         writing.table.writes |= write;
-        self.propose(world, writing.clone())?;
-
-        if term.is_old_release && !world.has_evicted {
-            writing.table.lineage.table_id = Some(0);
-            self.propose(&World { has_evicted: true, ..world.clone() }, writing)?;
-        }
-        Ok(())
+        self.propose(world, writing)
     }
 }
 
@@ -315,10 +293,4 @@ fn interrupted_creations_and_recoveries_erase_no_write_in_three_terms() {
 fn model_finds_the_erasure_without_ids_or_with_a_wider_exemption() {
     assert!(check(Variant::WithoutIds, 2).is_err());
     assert!(check(Variant::FirstSetIsExempt, 2).is_err());
-}
-
-#[test]
-#[ignore = "deep"]
-fn leader_that_ignores_and_evicts_ids_erases_no_write_on_current_replicas() {
-    assert!(check(Variant::OldLeaders, 3).expect("no write is erased") > 0);
 }

@@ -210,7 +210,7 @@ fn idle_leader_executes_a_request_without_time_left() {
 fn duplicate_with_more_time_does_not_revive_a_refused_request() {
     let client = ClientId { member: NodeId(2), boot: 1 };
     let request =
-        |millis| QueuedRequest::new(client, 1, RegisterRequest::put("key", "v"), Some(millis), Time::ZERO);
+        |millis| QueuedRequest::new(client, 1, RegisterRequest::put("key", "v"), millis, Time::ZERO);
     let mut sessions = Sessions::open(Ballot::default());
 
     let out = with_env(0, |env| {
@@ -255,7 +255,7 @@ fn replica_downloads_only_the_gaps_of_a_round() {
             let (previous, entries) = (stamp(index - 1), vec![changes(index)]);
             replica.on_accept(
                 NodeId(2),
-                Accept { ticket: 1, head: stamp(20), previous, entries, table_id: None },
+                Accept { ticket: 1, head: stamp(20), previous, entries, table_id: 0 },
                 env,
             );
         }

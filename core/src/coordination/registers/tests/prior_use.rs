@@ -9,7 +9,6 @@ use crate::coordination::registers::codec::Codec as _;
 use crate::coordination::registers::message::Stamp;
 use crate::coordination::registers::table::Table;
 use crate::coordination::registers::{LogLoss, Recovery, RegisterRequest, RegisterResponse};
-use crate::node::Node;
 use crate::node::readiness::Readiness;
 
 const ABSENT: super::RegisterResult = Ok(RegisterResponse::Value(None));
@@ -71,18 +70,23 @@ fn voter_that_is_removed_after_its_failure_is_not_awaited() {
     cluster.assert_needs_recovery(&[1, 2]);
 }
 
-/// Returns a cluster in which a leader without registers has removed the vote of member 1, which has the only
-/// copy. Member 1 has then crashed, and the leader was upgraded.
+/// Returns a cluster with the disks that a leader of 0.1.2 can leave: it has removed the vote of member 1
+/// without moving the only copy. Member 1 has then crashed.
 fn cluster_with_stranded_copy() -> Cluster {
     let mut cluster = Cluster::with_voters(&[1], |_| {});
     cluster.put("first");
-    cluster.restart_as(&[2], Node::without_registers);
+    let writes = cluster.lan.stored.len();
+
     cluster.change_voters(&[1, 2]);
     cluster.lan.command(1, Command::GiveUpVote);
     cluster.lan.run(25_000);
     cluster.lan.command(1, Command::KeepVote);
     cluster.lan.run(2_000);
 
+    // Restart member 1 briefly, so that its record advertises the copy.
+    cluster.crash_all();
+    cluster.roll_back_registers(&[1, 2], writes);
+    cluster.restart(&[1, 3, 4]);
     cluster.crash(1);
     cluster.restart(&[2]);
     cluster

@@ -48,10 +48,6 @@ impl Directory for ClusterView {
         self.boots.get(&id).copied()
     }
 
-    fn has_old_release(&self, _: NodeId) -> bool {
-        false
-    }
-
     fn unloaded_round_trip(&self, _: NodeId) -> Option<Duration> {
         None
     }

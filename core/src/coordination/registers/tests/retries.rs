@@ -32,10 +32,6 @@ impl Directory for AllLive {
         Some(1)
     }
 
-    fn has_old_release(&self, _: NodeId) -> bool {
-        false
-    }
-
     fn unloaded_round_trip(&self, _: NodeId) -> Option<Duration> {
         None
     }
@@ -175,7 +171,7 @@ fn repeated_handovers_after_failed_transfers_try_each_voter() {
     let mut rounds = Rounds::new(ballot);
     for id in [2, 3].map(NodeId) {
         rounds.add_follower(id);
-        rounds.on_ack(id, Ack { ballot, ticket: 1, status, sets: Vec::new(), table_id: None }, Time::ZERO);
+        rounds.on_ack(id, Ack { ballot, ticket: 1, status, sets: Vec::new(), table_id: 0 }, Time::ZERO);
     }
 
     let mut failed = FailedTransfers::default();

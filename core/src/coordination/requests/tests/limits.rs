@@ -74,7 +74,7 @@ fn sender_refuses_a_shard_beyond_half_of_its_budget() {
 #[test]
 fn small_owner_refuses_what_it_has_no_room_for() {
     let small = Config::small("test");
-    let mut cluster = Cluster { echoes: false, ..Cluster::with(&small, |_, node| node) };
+    let mut cluster = Cluster { echoes: false, ..Cluster::with(&small) };
     let too_long = Command::Request(ShardRequest::new(SET, "", pattern(5_000)));
     let oversized = Rejected::Oversized { what: Field::Payload, len: 5_000, max: 4_096 };
     assert_eq!(cluster.lan.refused(SENDER, too_long), oversized);

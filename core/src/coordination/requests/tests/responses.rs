@@ -5,7 +5,7 @@ use crate::coordination::requests::budget;
 
 /// Returns a cluster whose owner has sent one response of this size.
 fn after_response(config: &Config, bytes: usize) -> Cluster {
-    let mut cluster = Cluster::with(config, |_, node| node);
+    let mut cluster = Cluster::with(config);
     assert!(cluster.call(SENDER, pattern(bytes)).is_ok());
     cluster.run(10);
     Cluster { echoes: false, results: BTreeMap::new(), ..cluster }

@@ -3,7 +3,7 @@
 use std::vec::Vec;
 
 use super::{SET, cluster, set, start};
-use crate::api::command::{Command, Write};
+use crate::api::command::Command;
 use crate::base::id::NodeId;
 use crate::coordination::shards::{ShardSet, ShardsState};
 use crate::tests::lan::{Lan, addr};
@@ -119,26 +119,6 @@ fn sole_participant_gets_all_shards_despite_backoff() {
 
     lan.run_workers(5_000);
     assert_eq!((lan.shares(), lan.state(4)), (vec![(4, 12)], Some(ShardsState::BackingOff { failures: 1 })));
-}
-
-// Rule H9.
-#[test]
-fn backoff_is_disabled_while_legacy_participant_is_live() {
-    let mut lan = cluster(&set());
-    let boot = lan.nodes[&5].member(NodeId(5)).expect("a node lists itself").boot;
-    let legacy_router = [&[1][..], &boot.to_be_bytes(), &[0, 12, 0, 0]].concat();
-    lan.command(5, Command::Write(vec![Write::put("bruit.shards/orders", legacy_router)]));
-
-    for _ in 0..8 {
-        lan.fail_for_a_second(|id, _| id == 4);
-        assert_eq!(lan.shares(), [(1, 3), (2, 3), (3, 3)]);
-    }
-
-    lan.command(5, Command::OpenShards(ShardSet::new(SET, 12).weight(0)));
-    seconds_until(TTL_SECS, || {
-        lan.fail_for_a_second(|id, _| id == 4);
-        lan.owners().len() == 12
-    });
 }
 
 // Rule H7.

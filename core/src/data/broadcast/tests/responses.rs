@@ -1,17 +1,10 @@
 //! Repair responses with fragmented messages (rules C7, C8 and C16).
 
 use super::*;
-use crate::wire::Capability;
 
 /// Lets member 2 miss 100 messages of two fragments, and runs until the first response begins.
-fn lan_at_first_response(earlier_release: Option<u64>) -> Lan {
-    let config = config(BroadcastConfig::relay());
-    let mut lan = Lan::with(2, &config);
-    if let Some(id) = earlier_release {
-        let node = Node::new(boot(id, 2), config, lan.now).expect("a valid node");
-        lan.nodes.insert(id, node.without_capabilities_since(Capability::LongResponses));
-        lan.command(id, Command::Join { seeds: vec![addr(1), addr(2)] });
-    }
+fn lan_at_first_response() -> Lan {
+    let mut lan = Lan::with(2, &config(BroadcastConfig::relay()));
     lan.run(5_000);
 
     lan.dropped_kinds.extend([Kind::Publish, Kind::Request]);
@@ -29,15 +22,14 @@ fn lan_at_first_response(earlier_release: Option<u64>) -> Lan {
 
 // Rule C8.
 #[test]
-fn response_is_limited_by_bytes_unless_a_member_runs_an_earlier_release() {
-    let served = |earlier_release| lan_at_first_response(earlier_release).nodes[&1].stats().broadcasts_served;
-    assert_eq!([None, Some(1), Some(2)].map(|release| served(release) >= 24), [true, false, false]);
+fn response_is_limited_by_bytes_and_not_by_twelve_messages() {
+    assert!(lan_at_first_response().nodes[&1].stats().broadcasts_served >= 24);
 }
 
 // Rule C16.
 #[test]
 fn lost_fragment_of_a_response_is_repeated_without_a_request() {
-    let mut lan = lan_at_first_response(None);
+    let mut lan = lan_at_first_response();
     lan.dropped_kinds.push(Kind::Request);
 
     // The response begins with the oldest message.

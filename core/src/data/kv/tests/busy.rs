@@ -108,11 +108,9 @@ fn busy_members_that_join_and_leave_together_lose_nothing_on_a_lossy_network() {
 
 // Rule D15.
 #[test]
-fn member_of_an_older_release_does_not_prevent_the_handover_to_another() {
+fn member_without_a_kv_store_does_not_prevent_the_handover_to_another() {
     let mut lan = lan(2);
-    let old = crate::node::Node::new(boot(3, 1), config(), lan.now).expect("the configuration is valid");
-    lan.nodes.insert(3, old.without_recent_keys());
-    lan.command(3, Command::Join { seeds: Vec::from([addr(1)]) });
+    lan.start_with_only_membership(3);
     lan.write_unreplicated(2, ["a", "b"]);
 
     lan.command(2, leave());

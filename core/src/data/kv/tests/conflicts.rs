@@ -2,21 +2,13 @@
 
 use super::*;
 use crate::node::Node;
-use crate::wire::Capability;
 
-/// Makes a node imitate a release.
-type Release = fn(Node) -> Node;
-
-const CURRENT: Release = |node| node;
-const WITHOUT_TIMESTAMPS: Release = |node| node.without_capabilities_since(Capability::KvTimestamps);
-const WITHOUT_INITIAL_SYNC: Release = Node::without_recent_keys;
-
-/// Returns a cluster of these releases, whose members have this many keys of 1 kB.
-fn lan_of(releases: &[Release], keys: usize) -> Lan {
+/// Returns a cluster whose members have this many keys of 1 kB.
+fn lan_of(members: u64, keys: usize) -> Lan {
     let mut lan = lan(0);
-    for (id, release) in (1..).zip(releases) {
+    for id in 1..=members {
         let node = Node::new(boot(id, SECOND), config(), lan.now).expect("the configuration is valid");
-        lan.nodes.insert(id, release(node.remembering(keys / 2)));
+        lan.nodes.insert(id, node.remembering(keys / 2));
         lan.command(id, Command::Join { seeds: [addr(1)].into() });
     }
     lan.run(13_000);
@@ -48,7 +40,7 @@ fn reconcile(lan: &mut Lan, write: impl FnOnce(&mut Lan)) -> usize {
 #[test]
 fn member_that_has_missed_writes_does_not_upload_its_outdated_values() {
     for value in [None, Some("x".repeat(1_000))] {
-        let mut lan = lan_of(&[CURRENT; 2], 200);
+        let mut lan = lan_of(2, 200);
         let write = |key| value.clone().map_or(Write::delete(&key), |value| Write::put(key, value));
         let uploaded = reconcile(&mut lan, |lan| write_each(lan, 1, 0..100, write));
 
@@ -59,7 +51,7 @@ fn member_that_has_missed_writes_does_not_upload_its_outdated_values() {
 
 #[test]
 fn writes_with_equal_timestamps_converge() {
-    let mut lan = lan_of(&[CURRENT; 2], 2);
+    let mut lan = lan_of(2, 2);
     reconcile(&mut lan, |lan| {
         let versions = [1, 2].map(|id| {
             lan.command(id, Command::SetWallClock { nanos: 1_000 * SECOND });
@@ -74,22 +66,16 @@ fn writes_with_equal_timestamps_converge() {
 }
 
 #[test]
-fn conflicts_in_both_directions_converge_with_and_beside_earlier_releases() {
-    for releases in [
-        [CURRENT, CURRENT, WITHOUT_INITIAL_SYNC],
-        [CURRENT, WITHOUT_TIMESTAMPS, CURRENT],
-        [WITHOUT_TIMESTAMPS, CURRENT, WITHOUT_INITIAL_SYNC],
-    ] {
-        let mut lan = lan_of(&releases, 24);
-        reconcile(&mut lan, |lan| {
-            for id in [1, 2] {
-                let own = || (0..24).filter(move |key| key % 2 == id - 1);
-                write_each(lan, id as u64, own().take(8), Write::delete);
-                write_each(lan, id as u64, own().skip(8), |key| Write::put(key, "y".repeat(1_000)));
-            }
-        });
+fn conflicts_in_both_directions_converge() {
+    let mut lan = lan_of(3, 24);
+    reconcile(&mut lan, |lan| {
+        for id in [1, 2] {
+            let own = || (0..24).filter(move |key| key % 2 == id - 1);
+            write_each(lan, id as u64, own().take(8), Write::delete);
+            write_each(lan, id as u64, own().skip(8), |key| Write::put(key, "y".repeat(1_000)));
+        }
+    });
 
-        assert!((0..16).all(|key| lan.all_have(&key.to_string(), None)));
-        assert!((16..24).all(|key| lan.all_have(&key.to_string(), Some(&"y".repeat(1_000)))));
-    }
+    assert!((0..16).all(|key| lan.all_have(&key.to_string(), None)));
+    assert!((16..24).all(|key| lan.all_have(&key.to_string(), Some(&"y".repeat(1_000)))));
 }

@@ -63,15 +63,14 @@ proptest! {
     }
 }
 
-/// Starts a member from its disk, with a low tombstone limit. A legacy member keeps only the newest
-/// tombstones.
-fn start(lan: &mut Lan, id: u64, is_legacy: bool) {
+/// Starts a member from its disk, with a low tombstone limit.
+fn start(lan: &mut Lan, id: u64) {
     let mut boot = boot(id, lan.now.as_nanos() + 1_000_000_000);
     let saved = lan.stored.iter().rfind(|(of, slot, ..)| (*of, *slot) == (id, Slot::Kv));
     boot.restored = saved.map(|(.., bytes)| (Slot::Kv, bytes.clone())).into_iter().collect();
     let node =
         Node::new(boot, Config::lan("test"), lan.now).expect("the configuration is valid").remembering(MAX);
-    lan.nodes.insert(id, if is_legacy { node.without_recent_keys() } else { node });
+    lan.nodes.insert(id, node);
     lan.command(id, Command::Join { seeds: Vec::from([addr(1), addr(2)]) });
 }
 
@@ -87,51 +86,44 @@ fn expire_sessions(lan: &mut Lan, count: usize) {
 // Rule D10.
 #[test]
 fn deleted_key_stays_deleted_after_many_other_values_expire() {
-    for has_legacy_peer in [false, true] {
-        let mut lan = Lan::with(0, &Config::lan("test"));
-        for id in 1..=3 {
-            start(&mut lan, id, has_legacy_peer && id == 2);
-        }
-        lan.run(12_000);
-
-        lan.command(1, Command::Kv(Vec::from([Write::put("k", "old"), Write::put("other", "new")])));
-        lan.run(5_000);
-
-        lan.nodes.remove(&3);
-        lan.command(1, Command::Kv(Vec::from([Write::delete("k")])));
-        expire_sessions(&mut lan, 5 * MAX);
-        if !has_legacy_peer {
-            // Replace both members. Their successors get the tombstone from a peer.
-            for id in [1, 2] {
-                lan.stored.retain(|(of, ..)| *of != id);
-                start(&mut lan, id, false);
-                lan.run(15_000);
-            }
-        }
-
-        start(&mut lan, 3, false);
-        lan.run(30_000);
-        for (id, node) in &lan.nodes {
-            assert_eq!(
-                (node.kv().get("k"), node.kv().get("other")),
-                (None, Some(&b"new"[..])),
-                "member {id}"
-            );
-        }
-
-        let roots: Vec<u64> = lan.nodes.values().map(|node| node.kv().fingerprint()).collect();
-        assert!(roots.windows(2).all(|pair| pair[0] == pair[1]), "{roots:?}");
-        let before = lan.nodes[&1].stats().reconciliations;
-        lan.run(30_000);
-        assert_eq!(lan.nodes[&1].stats().reconciliations, before, "anti-entropy has stopped");
+    let mut lan = Lan::with(0, &Config::lan("test"));
+    for id in 1..=3 {
+        start(&mut lan, id);
     }
+    lan.run(12_000);
+
+    lan.command(1, Command::Kv(Vec::from([Write::put("k", "old"), Write::put("other", "new")])));
+    lan.run(5_000);
+
+    lan.nodes.remove(&3);
+    lan.command(1, Command::Kv(Vec::from([Write::delete("k")])));
+    expire_sessions(&mut lan, 5 * MAX);
+
+    // Replace both members. Their successors get the tombstone from a peer.
+    for id in [1, 2] {
+        lan.stored.retain(|(of, ..)| *of != id);
+        start(&mut lan, id);
+        lan.run(15_000);
+    }
+
+    start(&mut lan, 3);
+    lan.run(30_000);
+    for (id, node) in &lan.nodes {
+        assert_eq!((node.kv().get("k"), node.kv().get("other")), (None, Some(&b"new"[..])), "member {id}");
+    }
+
+    let roots: Vec<u64> = lan.nodes.values().map(|node| node.kv().fingerprint()).collect();
+    assert!(roots.windows(2).all(|pair| pair[0] == pair[1]), "{roots:?}");
+    let before = lan.nodes[&1].stats().reconciliations;
+    lan.run(30_000);
+    assert_eq!(lan.nodes[&1].stats().reconciliations, before, "anti-entropy has stopped");
 }
 
 #[test]
 fn shortened_tombstone_retention_is_reported() {
     let mut lan = Lan::with(0, &Config::lan("test"));
     for id in 1..=2 {
-        start(&mut lan, id, false);
+        start(&mut lan, id);
     }
     lan.run(12_000);
 

@@ -156,13 +156,9 @@ fn restarted_requester_is_not_mistaken_for_its_previous_process() {
 }
 
 #[test]
-fn direct_query_is_not_sent_to_departed_or_legacy_members() {
+fn direct_query_is_not_sent_to_departed_members_or_those_without_the_data_layer() {
     let mut lan = lan(2);
-    let legacy = Node::new(boot(3, 1), Config::lan("test"), lan.now)
-        .expect("a valid configuration")
-        .without_recent_keys();
-    lan.nodes.insert(3, legacy);
-    lan.command(3, Command::Join { seeds: std::vec![addr(1)] });
+    lan.start_with_only_membership(3);
     lan.command(2, Command::Leave { within: Duration::from_secs(1) });
     lan.run(3_000);
 

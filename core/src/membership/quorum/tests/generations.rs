@@ -419,32 +419,6 @@ fn both_sides_are_notified_when_clusters_with_the_same_name_merge() {
 
 // Rule E17.
 #[test]
-fn generation_is_learned_even_if_a_legacy_member_supplies_the_roster() {
-    for epoch in 1..12 {
-        let mut lan = Lan::with(1, &config());
-        for id in 2..=5 {
-            let node =
-                Node::new(boot(id, epoch), config(), lan.now).expect("a valid configuration").without_lives();
-            lan.nodes.insert(id, node);
-            lan.command(id, Command::Join { seeds: std::vec![addr(1)] });
-        }
-        lan.run(4_000);
-        lan.command(1, Command::ChangeRoster(RosterChange::Replace(voters([1, 2]))));
-        lan.run(2_000);
-
-        // The first request is lost, so the retry goes to a random member.
-        lan.dropped_kinds.push(Kind::RosterAsk);
-        lan.start(boot(6, epoch), &config());
-        lan.run(500);
-        lan.dropped_kinds.clear();
-        lan.run(5_000);
-
-        assert_eq!((lan.version(6), lan.generation(6)), (lan.version(1), lan.generation(1)));
-    }
-}
-
-// Rule E17.
-#[test]
 fn node_from_another_cluster_cannot_become_a_voter_in_lease_mode() {
     let disk = cluster(2, &voters([1, 2]), 3).disk(2);
     let mut config = config();
@@ -514,23 +488,20 @@ fn forcing_an_unchanged_roster_verifies_it() {
 
 // Rule E17.
 #[test]
-fn roster_without_a_generation_is_verified_only_when_all_records_are_known() {
-    let mut lan = Lan::with(0, &config());
-    for id in 1..=3 {
-        let node = Node::new(boot(id, 1), config(), lan.now).expect("a valid configuration");
-        lan.nodes.insert(id, node.without_lives());
-        lan.command(id, Command::Join { seeds: std::vec![addr(1)] });
+fn generation_is_derived_only_when_all_records_are_known() {
+    let mut lan = cluster(3, &voters([1, 2, 3]), 0);
+    let disks = [1, 2, 3].map(|id| (id, lan.disk(id)));
+    lan.nodes.clear();
+    for (id, mut disk) in disks {
+        disk.retain(|(slot, _)| *slot != Slot::Life);
+        lan.restart(id, 9, disk);
     }
-    lan.run(4_000);
-    lan.command(1, Command::ChangeRoster(RosterChange::Replace(voters([1, 2, 3]))));
-    lan.run(2_000);
 
-    // Member 3 is upgraded first.
-    lan.restart(3, 9, lan.disk(3));
-    for _ in 0..10_000 {
-        let node = &lan.nodes[&3];
-        assert!(node.quorum().is_unverified() || node.subsystems().membership.peers().has_converged());
+    // Later members may adopt the generation of the first one.
+    let first = (0..10_000).find_map(|_| {
         lan.run(1);
-    }
-    assert!(!lan.nodes[&3].quorum().is_unverified());
+        lan.nodes.iter().find(|(_, node)| !node.quorum().is_unverified()).map(|(id, _)| *id)
+    });
+    let first = &lan.nodes[&first.expect("all voters run")];
+    assert!(first.subsystems().membership.peers().has_converged());
 }

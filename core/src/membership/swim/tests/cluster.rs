@@ -400,6 +400,35 @@ fn veto_can_be_lifted_while_node_waits_for_its_id() {
 
 // Rule B5.
 #[test]
+fn member_of_an_unsupported_release_is_reported_and_its_data_is_dropped() {
+    let mut lan = Lan::new(2);
+    let node = Node::new(boot(3, 1), Config::lan("test"), lan.now).expect("the configuration is valid");
+    lan.nodes.insert(3, node.with_unsupported_record());
+    lan.command(3, Command::Join { seeds: vec![addr(1)] });
+    lan.run(15_000);
+
+    // The refusal is one-sided, so member 3 sends its write to both members.
+    assert_eq!([1, 2, 3].map(|id| lan.states(id).len()), [2, 2, 3]);
+    lan.command(3, Command::Kv(vec![crate::api::command::Write::put("key", "value")]));
+    lan.run(15_000);
+
+    for id in [1, 2] {
+        let is_report = |(at, notice): &&(u64, Notice<'static>)| {
+            *at == id && matches!(notice, Notice::OtherProtocol { id: NodeId(3), protocol: (0, 0), .. })
+        };
+        assert_eq!(lan.notices.iter().filter(is_report).count(), 1);
+        assert_eq!(lan.nodes[&id].kv().get("key"), None);
+        assert!(lan.nodes[&id].stats().ignored_unknown_sender > 0);
+    }
+
+    // The member is accepted after its upgrade.
+    lan.start(boot(3, 2), &Config::lan("test"));
+    lan.run(5_000);
+    assert_eq!([1, 2, 3].map(|id| lan.states(id).len()), [3; 3]);
+}
+
+// Rule B5.
+#[test]
 #[ignore = "long"]
 fn member_with_an_incompatible_protocol_is_hidden_until_it_is_purged() {
     let mut lan = Lan::new(3);

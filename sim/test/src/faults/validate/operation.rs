@@ -51,9 +51,8 @@ pub fn validate_against_settings(op: &Op, config: &Config) -> Result<(), String>
 }
 
 fn validate_nesting(op: &Op) -> Result<(), &'static str> {
-    let is_repeatable = |op: &Op| {
-        op.births() == 0 && !op.applies_to_whole_run() && !matches!(op, Op::Every { .. } | Op::Former { .. })
-    };
+    let is_repeatable =
+        |op: &Op| op.births() == 0 && !op.applies_to_whole_run() && !matches!(op, Op::Every { .. });
 
     match op {
         Op::AwaitLeader { then, .. } if then.leader_fault_duration().is_none() => {

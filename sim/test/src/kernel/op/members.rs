@@ -31,7 +31,6 @@ impl Op {
             | Self::BreakLink { .. }
             | Self::Network { .. }
             | Self::Thief { .. }
-            | Self::Former { .. }
             | Self::WithoutCoordination { .. }
             | Self::SetFor { .. }
             | Self::CrashAtWrite { .. }
@@ -100,8 +99,7 @@ impl Op {
             | Self::TakeOver { node, former: other }
             | Self::BreakLink { from: node, to: other, .. }
             | Self::Voters { node, first: other, .. } => visit(node) && visit(other),
-            Self::Former { nodes }
-            | Self::WithoutCoordination { nodes }
+            Self::WithoutCoordination { nodes }
             | Self::SetFor { nodes, .. }
             | Self::SetLease { nodes, .. }
             | Self::CrashAtWrite { nodes, .. }
@@ -138,8 +136,6 @@ impl Op {
             | Self::HandOver { .. }
             | Self::Heal { .. }
             | Self::CrashLoop { node: None, .. }
-            | Self::Downgrades
-            | Self::Upgrade
             | Self::HealQuorumFirst
             | Self::RecoverRegisters { .. }
             | Self::OpenShards { .. }

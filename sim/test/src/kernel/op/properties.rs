@@ -25,7 +25,6 @@ impl Op {
             Self::Set { .. }
                 | Self::SetFor { .. }
                 | Self::TinyLimits
-                | Self::Downgrades
                 | Self::HealQuorumFirst
                 | Self::NewCluster
                 | Self::Reboots

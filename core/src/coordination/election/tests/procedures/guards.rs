@@ -5,7 +5,6 @@ use std::vec::Vec;
 
 use super::*;
 use crate::membership::quorum::{Rule, Seat};
-use crate::wire::Capability;
 
 fn fast(start: &mut Start) {
     start.config.election.lease = FAST_LEASE;
@@ -24,19 +23,6 @@ impl Cluster {
 
     fn leading_voters(&self) -> Vec<u64> {
         (1..=3).filter(|id| self.lan.nodes[id].election().token(self.lan.now).is_some()).collect()
-    }
-
-    fn restart_as_earlier_release(&mut self, id: u64) {
-        let mut config = config(ElectionMode::Lease);
-        config.election.durable = true;
-        let boot = self.lan.boot_from_disk(id);
-        let node = Node::with_layers(Layers::ALL, boot, self.lan.configured(config), self.lan.now);
-
-        self.lan.nodes.insert(
-            id,
-            node.expect("the settings are valid").without_capabilities_since(Capability::BadLink),
-        );
-        self.lan.command(id, Command::Join { seeds: vec![addr(1)] });
     }
 
     fn holds(&self, id: u64) -> bool {
@@ -125,15 +111,6 @@ fn stop_check_passes_quickly_despite_a_loss_of_ten_percent() {
 
 // Rule J9.
 #[test]
-fn stop_check_names_a_voter_that_cannot_rehearse() {
-    let mut cluster = Cluster::running(3);
-    cluster.restart_as_earlier_release(2);
-    cluster.lan.run(6_000);
-    assert!(cluster.check_stop(Some(3)).expect("all are ready").contains("not rehearsed: node-2"));
-}
-
-// Rule J9.
-#[test]
 fn voters_without_directories_may_increase_their_lease_but_not_reduce_it() {
     let standard = config(ElectionMode::Lease).election.lease;
     for (before, after) in [(standard, FAST_LEASE), (FAST_LEASE, standard)] {
@@ -202,12 +179,8 @@ fn advice_beside_a_wiped_voter_leads_to_a_recovery() {
 #[test]
 #[ignore = "long"]
 fn voter_that_is_replaced_during_a_reduction_of_the_lease_causes_no_second_holder() {
-    for (is_earlier_release, is_claimed) in [(false, false), (true, false), (false, true)] {
+    for is_claimed in [false, true] {
         let mut cluster = Cluster::running(3);
-        if is_earlier_release {
-            cluster.restart_as_earlier_release(2);
-            cluster.restart_as_earlier_release(3);
-        }
         cluster.start([1], fast);
         cluster.start([4], |_| {});
         cluster.lan.run(10_000);

@@ -21,8 +21,6 @@ enum Setting {
     /// The voters start without a roster. Elections take one step, and nobody stops gracefully.
     Founding,
     Stops,
-    /// A voter may also restart with release 0.1.4.
-    Downgrades,
     /// A stopped voter's directory may also be copied, and restored without `locks.slot`.
     Backups,
 }
@@ -42,7 +40,6 @@ enum Flaw {
     DeclarationEndsAnyLease,
     StopIsOverstated,
     SlotIsRestored,
-    OldReleaseCannotWrite,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -103,7 +100,6 @@ enum LockState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Voter {
     boot: u8,
-    is_old_release: bool,
     has_roster: bool,
     is_listed_as_founder: bool,
     abstention_ticks: u8,
@@ -154,7 +150,6 @@ enum Step {
     EndGrant,
     Restart {
         kind: Restart,
-        is_old_release: bool,
         writes_epoch: bool,
     },
 }
@@ -192,7 +187,7 @@ impl Voter {
             self.promise_ticks = if round > 1 { LEASE_TICKS } else { 0 };
         }
 
-        let always_writes = !self.is_old_release && !world.has(Flaw::VotePrecedesWrite);
+        let always_writes = !world.has(Flaw::VotePrecedesWrite);
         if always_writes || round > self.disk.ballot {
             self.disk.saved = None;
         }
@@ -297,8 +292,8 @@ impl World {
                     matches!(voter.stage, Stage::Leading { .. }).then_some(Stage::Idle)?;
             }
             Step::EndGrant => self.end_grant(state, id)?,
-            Step::Restart { kind, is_old_release, writes_epoch } => {
-                self.restart(state, id, kind, is_old_release, writes_epoch)?;
+            Step::Restart { kind, writes_epoch } => {
+                self.restart(state, id, kind, writes_epoch)?;
             }
         }
         Some(())
@@ -406,8 +401,7 @@ impl World {
     /// Returns the disk with which a voter restarts.
     fn disk_after(self, state: &mut State, id: u8, kind: Restart) -> Option<Disk> {
         let voter = *state.voter(id);
-        let saves =
-            !voter.is_old_release && (voter.abstention_ticks == 0 || self.has(Flaw::AbstainingVoterSaves));
+        let saves = voter.abstention_ticks == 0 || self.has(Flaw::AbstainingVoterSaves);
         let stopped = if saves { Disk { saved: Some(voter.votes), ..voter.disk } } else { voter.disk };
 
         match kind {
@@ -427,14 +421,7 @@ impl World {
         }
     }
 
-    fn restart(
-        self,
-        state: &mut State,
-        id: u8,
-        kind: Restart,
-        is_old_release: bool,
-        writes_epoch: bool,
-    ) -> Option<()> {
+    fn restart(self, state: &mut State, id: u8, kind: Restart, writes_epoch: bool) -> Option<()> {
         let mut disk = self.disk_after(state, id, kind)?;
         let stopped_ticks = if let Restart::Stop(ticks) = kind { ticks } else { 0 };
         for _ in 0..stopped_ticks {
@@ -443,8 +430,8 @@ impl World {
 
         // Outside a founding, a wiped voter fetches the roster at once.
         disk.has_roster |= self.setting != Setting::Founding;
-        let mut voter = Voter { is_old_release, ..Voter::started(state.voter(id).boot + 1, disk) };
-        if let Some(votes) = disk.saved.filter(|_| !is_old_release) {
+        let mut voter = Voter::started(state.voter(id).boot + 1, disk);
+        if let Some(votes) = disk.saved {
             voter.resume(votes, stopped_ticks, self);
         }
         if writes_epoch {
@@ -460,20 +447,12 @@ impl World {
         let kinds: &[Restart] = match self.setting {
             Setting::Founding => &[Restart::Crash, Restart::Wipe],
             Setting::Stops => &[Restart::Crash, Restart::Wipe, Restart::Stop(0), Restart::Stop(1)],
-            Setting::Downgrades => &[Restart::Crash, Restart::Wipe, Restart::Stop(0)],
             Setting::Backups => &[Restart::Crash, Restart::Stop(0), Restart::StopAndBackUp, Restart::Restore],
         };
 
         let mut steps = Vec::new();
         for &kind in kinds {
-            let mut add = |is_old_release, writes_epoch| {
-                steps.push(Step::Restart { kind, is_old_release, writes_epoch })
-            };
-            add(false, true);
-            add(false, false);
-            if self.setting == Setting::Downgrades {
-                add(true, !self.has(Flaw::OldReleaseCannotWrite));
-            }
+            steps.extend([true, false].map(|writes_epoch| Step::Restart { kind, writes_epoch }));
         }
         steps
     }
@@ -572,7 +551,6 @@ fn voter_may_resume_its_saved_votes() {
 // Rule E25.
 #[test]
 #[ignore = "long"]
-fn saved_votes_are_safe_with_downgrades_and_backups() {
-    check(Setting::Downgrades, &[Flaw::OldReleaseCannotWrite]);
+fn saved_votes_are_safe_with_backups() {
     check(Setting::Backups, &[Flaw::SlotIsRestored]);
 }
