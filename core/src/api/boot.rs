@@ -24,7 +24,8 @@ const BOOT_EPOCH_END: u64 = Incarnation::EPOCH_END - (1 << 32);
 pub(crate) const PLAUSIBLE_EPOCH_END: u64 = WALL_CLOCK_END;
 
 /// Members accept every election round and register ballot below this bound. Rounds start at epochs, so the bound
-/// lies far above every epoch that a wall clock can cause, in this or an earlier release (rule A3).
+/// lies far above every epoch that a wall clock can cause, including the stored epochs just above
+/// [`PLAUSIBLE_EPOCH_END`] (rule A3).
 pub(crate) const PLAUSIBLE_ROUND_END: u64 = PLAUSIBLE_EPOCH_END / 2 * 3;
 
 /// Returns a reading of the wall clock, unless it is too far ahead to be true. Epochs, rounds and KV stamps never

@@ -428,8 +428,7 @@ pub enum Rejected {
     AwaitingVoters,
     /// This member does not have the shard set open.
     ShardsClosed,
-    /// This member cannot run the commands of other members, because its release is older than 0.1.5, or because it
-    /// has no coordination layer.
+    /// This member cannot run the commands of other members, because it has no coordination layer.
     CannotForward(NodeId),
     /// The command belongs to a [layer](crate::Layers) that this node does not run.
     MissingLayer,
@@ -567,11 +566,7 @@ impl Rejected {
                 name_of(*id)
             ),
             Self::CannotForward(id) => {
-                write!(
-                    f,
-                    "{} accepts no forwarded commands; it needs release 0.1.5 and all layers",
-                    name_of(*id)
-                )
+                write!(f, "{} accepts no forwarded commands; it needs all layers", name_of(*id))
             }
             Self::MissingLayer => write!(
                 f,

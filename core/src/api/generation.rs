@@ -18,8 +18,8 @@ use crate::wire::{Put as _, Reader};
 /// The number of low bits that hold the force count: how often an operator has forced a roster.
 const FORCE_COUNT_BITS: u32 = 16;
 
-/// The highest of those bits. Release 0.1.4 sets it once a forced roster has dropped a voter, and every release
-/// orders generations by all 16 bits. Each forced roster therefore sets it, or it would outrank the count.
+/// The highest of those bits. Generations are ordered by all 16 bits, and a disk of 0.1.4 has this bit if a
+/// forced roster has dropped a voter. Each forced roster therefore sets it, or such a disk would outrank the count.
 const FORCED_BIT: u64 = 1 << (FORCE_COUNT_BITS - 1);
 
 /// The bit that is set if a generation's origin is random rather than derived from a roster. The origin is
@@ -57,7 +57,7 @@ impl Generation {
         self.0 & ((1 << FORCE_COUNT_BITS) - 1)
     }
 
-    /// Returns whether this generation has the bit of a forced roster, which some releases omit.
+    /// Returns whether this generation has the bit of a forced roster, which a disk of 0.1.4 or earlier may lack.
     pub(crate) const fn has_forced_bit(self) -> bool {
         self.0 & FORCED_BIT != 0
     }

@@ -138,7 +138,7 @@ impl fmt::Display for Readiness {
             ),
             Self::VotesIgnored => f.write_str(
                 "votes ignored: the leader does not count this voter's votes. Do not stop another voter. Check the link \
-                 to the leader; if this host's clock has ever been past 2043, upgrade the leader to 0.1.6 or later",
+                 to the leader",
             ),
         }
     }

@@ -250,8 +250,6 @@ pub enum RegisterState {
     Serving,
     /// There is no leader, or it is still taking over.
     NoLeader,
-    /// These members are needed, but run a release without registers.
-    OldRelease(Vec<NodeId>),
     /// The leader reports that it needs these members, which have not responded in time.
     WaitingFor(Vec<NodeId>),
     /// Acknowledged writes may be lost, because these replicas have lost their data or have
@@ -281,10 +279,6 @@ impl RegisterState {
             Self::NoLeader => {
                 "no leader is serving them; check that a majority of the voters is running".into()
             }
-            Self::OldRelease(ids) => alloc::format!(
-                "a release without registers runs on {}; upgrade to 0.1.3 or later",
-                names(ids)
-            ),
             Self::WaitingFor(ids) => {
                 alloc::format!("waiting for {}; check the process, its network and its disk", names(ids))
             }
@@ -339,7 +333,7 @@ pub struct ReplicaStatus {
     pub has_disk: bool,
     /// Whether the copy belongs to another [generation](crate::Generation).
     pub is_foreign: bool,
-    /// The id of the copy's [`History`], or `None` if the member has no copy or runs 0.1.3.
+    /// The id of the copy's [`History`], or `None` if the member has no copy.
     pub history: Option<u32>,
 }
 
@@ -350,7 +344,7 @@ pub struct ReplicaStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct History {
-    /// A random number, or 0 if the history comes from 0.1.3.
+    /// A random number, or 0 if release 0.1.3 has stored the history.
     pub id: u32,
     /// The version of the latest known change.
     pub version: Version,

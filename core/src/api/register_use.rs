@@ -19,11 +19,10 @@ pub(crate) enum RegisterUse {
 }
 
 impl RegisterUse {
-    /// Returns what a generation shows if release 0.1.4 may have forced it.
+    /// Returns what a generation shows on a disk that does not store this fact.
     ///
-    /// This is the only special case for that release. It records dropped voters in the generation, and does
-    /// not know this fact.
-    pub(crate) const fn implied_by_old_release(generation: Generation) -> Self {
+    /// A disk of 0.1.4 records dropped voters in the generation instead.
+    pub(crate) const fn implied_by(generation: Generation) -> Self {
         if generation.has_forced_bit() { Self::Possible } else { Self::None }
     }
 }

@@ -11,8 +11,7 @@ use crate::api::error::Rejected;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 
-/// Identifies a request. Its sender and the owner that takes it see the same id, unless one of them runs a
-/// release before 0.1.5.
+/// Identifies a request. Its sender and the owner that takes it see the same id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RequestId {

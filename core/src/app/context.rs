@@ -317,7 +317,7 @@ impl<'a> Context<'a> {
     /// on its encryption. Do not use port 0, which belongs to the node.
     ///
     /// **To the address of a known member**, the nodes carry it to [`App::datagram`], and a reply to `from`
-    /// returns in the same way. That needs release 0.1.7 on both sides, and at most `mtu` less 97 bytes. A
+    /// returns in the same way. The payload may have at most `mtu` less 97 bytes. A
     /// congested node drops such datagrams in favour of its own messages.
     ///
     /// **Any other datagram** leaves through the event loop's socket for `port`. A member's own socket

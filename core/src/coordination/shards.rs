@@ -13,7 +13,7 @@
 //!
 //! Each shard is one lock, and only that lock grants a token. Everything else decides which locks a member
 //! requests and releases, so members with different views lose time or balance, but never safety (rules H1 to
-//! H9).
+//! H8).
 
 mod assignment;
 mod backoff;

@@ -7,8 +7,8 @@ use super::error::DecodeError;
 use crate::base::id::hash64;
 use crate::base::limits::KEY_BYTES_MAX;
 
-/// The bytes that start a batch of KV entries. They are invalid at the start of member map data, so releases
-/// without a KV store reject the batch (rule D13).
+/// The bytes that start a batch of KV entries. They are invalid at the start of member map data, so a
+/// receiver can tell the two kinds of store payload apart (rule D13).
 const KV_PREFIX: [u8; 4] = [0; 4];
 // The bits of the flags byte, which follows the prefix.
 const IS_REPAIR: u8 = 1;
@@ -285,7 +285,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    // Rule D13: compatibility with releases that have no KV store.
+    // Rule D13.
     #[test]
     fn kv_entries_match_golden_bytes() {
         let states = [
@@ -318,7 +318,7 @@ mod tests {
         let read = KvEntries::read(&bytes).expect("the encoding is valid");
         assert_eq!(read.purpose, KvPurpose::Repair { has_more: true });
         assert_eq!(read.iter().collect::<Vec<_>>(), items);
-        assert!(KvEntries::are_in(&bytes) && Segment::read(&bytes).is_err(), "older releases reject them");
+        assert!(KvEntries::are_in(&bytes) && Segment::read(&bytes).is_err(), "they are no segment");
     }
 
     proptest! {

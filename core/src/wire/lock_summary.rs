@@ -13,11 +13,10 @@ const SPARSE_FORMAT: u8 = 1;
 /// The format that lists the values of all counters.
 const DENSE_FORMAT: u8 = 2;
 /// The format for saturated counters: their lowest value, and then the higher ones as in the sparse format.
-/// Earlier releases take it for a missing summary.
 const SATURATED_FORMAT: u8 = 3;
 const SPARSE_ENTRY_BYTES: usize = 3;
 
-/// The bytes after the fields of a lease message. Earlier releases ignore them.
+/// The bytes after the fields of a lease message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaseTrailer<'a> {
     /// In a vote, the voter's current cookie. In a request, the last cookie from that voter, or 0. A vote on

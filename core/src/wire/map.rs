@@ -98,10 +98,10 @@ impl<'a> Pull<'a> {
 
 impl Position {
     /// The value of `from` that requests the withheld entries of a map (rule E17). `floor` is then the number
-    /// of the last entry received. No map has this version, so earlier releases ignore the request.
+    /// of the last entry received. No map has this version.
     pub(crate) const WITHHELD: u64 = u64::MAX;
     /// The value of `from` that limits the preceding request (rule D3). `floor` is then the last version that
-    /// its sender needs. Earlier releases ignore it too.
+    /// its sender needs.
     const GAP_END: u64 = u64::MAX - 1;
 
     /// Returns the position that follows this one, so that the response ends at `version`.

@@ -1,7 +1,6 @@
 //! Converts requests and votes to and from their messages.
 //!
-//! Two values travel in the field of another one, where earlier releases ignore them. Only this file knows
-//! that.
+//! Two fields have a second meaning, which the step or the vote selects. Only this file knows that.
 
 use core::time::Duration;
 
@@ -18,7 +17,7 @@ impl VoteRequest {
     pub(super) fn encode(self, owner: Owner, voters: u64, successor: NodeId) -> LeaseAsk {
         let Self { step, ticket, round, ended, term } = self;
 
-        // Earlier releases read `heir` only in a release, so they grant a whole lease (rule E26).
+        // `heir` is the successor in a release, and the term in a proposal (rule E26).
         let heir = term.map_or(successor, |term| NodeId(nanos(term)));
         LeaseAsk { step, ticket, round, boot: owner.boot, voters, heir, ended }
     }

@@ -205,7 +205,7 @@ pub(super) struct Promises {
     sent: Time,
     /// The maximum of each counter over the voters' lock summaries, or `None` if any voter has no summary.
     merged: Option<LockSummary>,
-    /// The minimum age of the summaries. Voters of earlier releases report zero.
+    /// The minimum age of the summaries.
     age: Duration,
 }
 

@@ -218,8 +218,8 @@ impl LockRequest {
         let is_first = self.last_answered.is_none();
         self.last_answered = self.last_answered.max(Some(sent));
 
-        // Never hold the lock beyond the requested TTL. A leader that runs an older version may grant more
-        // time, but its successor would reserve the lock only for the requested TTL.
+        // Never hold the lock beyond the requested TTL, whatever the response says. The next leader reserves
+        // the lock only for the TTL that this member reports to it.
         let until = sent + granted_ttl.min(self.ttl);
         let token = entry.number;
         let state = match (self.state, entry.says) {

@@ -693,7 +693,7 @@ fn member_that_receives_no_responses_does_not_block_lock() {
     let mut lan = cluster();
     let leader = lan.lease_owner();
     lan.broken.push((leader, 4));
-    // Drop forwarded messages, to imitate members of earlier releases, which do not forward.
+    // Drop forwarded messages too, so that no response takes a detour.
     lan.dropped_kinds.push(Kind::Forwarded);
 
     lan.lock(4, "x");

@@ -42,12 +42,11 @@ impl PriorUse {
         let mut prior_use =
             Self { known: stored, previous, stored, has_disk: slot.is_some(), ..Self::default() };
 
-        // This release updates the slot with each forced roster, so an earlier release has stored a later one.
+        // The slot is updated with each forced roster. A later roster comes from a disk of 0.1.4 or earlier.
         let is_current = stored.into_iter().chain(previous).any(|stored| {
             stored.generation.origin() == generation.origin() && stored.generation >= generation
         });
-        let level =
-            if is_current { RegisterUse::None } else { RegisterUse::implied_by_old_release(generation) };
+        let level = if is_current { RegisterUse::None } else { RegisterUse::implied_by(generation) };
         prior_use.learn(generation, level);
         Ok(prior_use)
     }
@@ -128,7 +127,7 @@ const fn encode(fact: UseOfOrigin) -> [u8; FACT_BYTES] {
     [a, b, c, d, e, f, g, h, fact.level as u8]
 }
 
-/// Decodes one fact. Every release ignores the bytes that follow.
+/// Decodes one fact. The bytes that follow are ignored.
 fn decode(bytes: &[u8]) -> Option<UseOfOrigin> {
     let [generation @ .., level] = *bytes.first_chunk::<FACT_BYTES>()?;
     let level = *[RegisterUse::None, RegisterUse::Possible, RegisterUse::Certain].get(usize::from(level))?;

@@ -106,7 +106,7 @@ impl Table {
 
     /// Returns the change that gives the table a new id, unless a table of 0.1.3 has no room for it.
     ///
-    /// The id is a fence, because 0.1.3 replicates and stores those. It is below every real token.
+    /// The id is stored and replicated as a fence. It is below every real token.
     pub(super) fn draw_id(&self, env: &mut Env<'_>) -> Option<Change> {
         let token = 1 + env.rng.next_u64() % (LOCK_TOKENS - 1);
         let has_room = self.id() != 0 || self.fences.len() < FENCES_MAX;

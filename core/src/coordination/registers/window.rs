@@ -80,8 +80,7 @@ impl Window {
         let bytes = match load {
             Load::Light if is_reduced || seq <= self.used_until_seq => self.bytes + cost,
             Load::Light => self.bytes,
-            // A queue at the leader leads back to the initial window, which members of earlier releases
-            // always use.
+            // A queue at the leader leads back to the initial window.
             Load::Full if is_reduced => self.bytes + cost / 4,
             Load::Full => (self.bytes - cost / 2).max(INITIAL_WINDOW_BYTES),
             // The excess then waits on this member, where it costs no traffic.

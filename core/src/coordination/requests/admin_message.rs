@@ -13,7 +13,7 @@ use crate::api::status::Tally;
 use crate::base::id::{NodeId, Version};
 use crate::wire::{Put as _, Reader};
 
-/// The longest explanation. A refusal must fit a query, in case it passes through a member of release 0.1.4.
+/// The longest explanation. It keeps a refusal within one datagram.
 const MESSAGE_BYTES_MAX: usize = 900;
 
 /// The reasons without a value that a refusal can name. The code of a reason is its index, so only append.

@@ -84,8 +84,7 @@ impl CrashLog {
         };
 
         let survivors = others.iter().filter(|record| record.is_live);
-        let published =
-            survivors.flat_map(|record| &record.extension).flat_map(|extension| &extension.crashes);
+        let published = survivors.flat_map(|record| &record.extension.crashes);
         let candidates = published.copied().chain(self.crashes()).filter(is_predecessor);
         let crash = candidates.max_by_key(|crash| (crash.id == members.id(), crash.failures))?;
 
@@ -94,8 +93,7 @@ impl CrashLog {
     }
 
     fn worker(&self, record: &Record, now: Time) -> Option<Worker> {
-        let Record { participant, boot, .. } = record;
-        let extension = record.extension.as_ref()?;
+        let Record { participant, boot, extension, .. } = record;
         if !record.is_live || participant.weight == 0 {
             return None;
         }
@@ -123,10 +121,7 @@ impl CrashLog {
 }
 
 fn is_inherited(crash: Crash, records: &[Record]) -> bool {
-    records
-        .iter()
-        .flat_map(|record| &record.extension)
-        .any(|extension| extension.inherited == Some(crash.boot))
+    records.iter().any(|record| record.extension.inherited == Some(crash.boot))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The extension of a participant's record. Its presence advertises the current assignment rules (rule H9).
+//! The extension of a participant's record. It contains the failure history (rule H8).
 //!
 //! ```text
 //! flags u8  failures u8  [inherited boot u64]  crashes u8  (id u64  boot u64  failures u8)…    (big-endian)

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The top bit of a shard number is set if the member is waiting for that shard. Each byte of the
-//! [`Extension`] is encoded as an out-of-range shard number, which version 0.1.2 ignores (rule H9).
+//! [`Extension`] is encoded as an out-of-range shard number.
 
 use alloc::format;
 use alloc::string::String;
@@ -123,15 +123,13 @@ pub(super) struct Record {
     pub(super) boot: u64,
     /// Whether the member is Alive or Suspect, even if flap damping shows it as Down.
     pub(super) is_live: bool,
-    pub(super) extension: Option<Extension>,
+    pub(super) extension: Extension,
 }
 
 impl Record {
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut bytes = self.participant.encode(self.boot);
-        bytes.extend(
-            self.extension.iter().flat_map(Extension::encode).flat_map(|byte| [EXTENSION_MARK, byte]),
-        );
+        bytes.extend(self.extension.encode().into_iter().flat_map(|byte| [EXTENSION_MARK, byte]));
         bytes
     }
 }
@@ -156,7 +154,7 @@ pub(super) fn records<'a>(
             participant: Participant::decode(member.id, member.state, member.boot, &bytes)?,
             boot: member.boot,
             is_live: member.state.is_live() || membership.members.live_boot(member.id).is_some(),
-            extension: decode_extension(&bytes),
+            extension: decode_extension(&bytes).unwrap_or_default(),
         })
     });
     records.collect()
@@ -194,9 +192,8 @@ mod tests {
         assert_eq!(Participant::decode(id, state, 7, &beyond_the_count), Some(record));
     }
 
-    // Rule H9.
     #[test]
-    fn record_extension_is_backward_compatible() {
+    fn record_extension_is_not_taken_for_shards() {
         let id = NodeId(1);
         let state = MemberState::Alive;
         for count in [1, 4_096] {
@@ -204,11 +201,10 @@ mod tests {
                 Participant { id, state, count, weight: 0x7f00, owned: vec![0], awaited: vec![] };
             assert_eq!(decode_extension(&participant.encode(7)), None);
 
-            let record =
-                Record { participant, boot: 7, is_live: true, extension: Some(Extension::default()) };
+            let record = Record { participant, boot: 7, is_live: true, extension: Extension::default() };
             let bytes = record.encode();
             assert_eq!(bytes[HEADER_BYTES..], [0, 0, 0x7f, 0, 0x7f, 0, 0x7f, 0]);
-            assert_eq!(decode_extension(&bytes), record.extension);
+            assert_eq!(decode_extension(&bytes), Some(record.extension));
             assert_eq!(Participant::decode(id, state, 7, &bytes), Some(record.participant));
         }
     }

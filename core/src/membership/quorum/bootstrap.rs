@@ -109,8 +109,8 @@ enum Role {
     /// This node is the first running voter in its list.
     First,
     /// This node creates the roster if no other voter does. It waits one timeout, plus one timeout for each
-    /// running voter with a lower id. The wait is limited because those voters may run an older version that
-    /// never takes over.
+    /// running voter with a lower id. The wait is limited because those voters may never take over, for example
+    /// if they were given no list of voters.
     Fallback { since: Time, lower_ids: u32 },
 }
 

@@ -328,7 +328,7 @@ fn incremental_writes_are_ignored_if_they_belong_to_another_table() {
     assert!(host.disk.contains_key(&Slot::KvLatest));
     assert!(values(&host.restored()).contains_key("flag"));
 
-    // An operator removes the table, or an older release rewrites it.
+    // An operator removes the table, or replaces it.
     let table = host.disk.remove(&Slot::Kv).expect("a table");
     assert_eq!(values(&host.restored()), Values::new());
     assert_eq!(former.get(&Slot::Kv), Some(&table));

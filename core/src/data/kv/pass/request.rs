@@ -1,4 +1,4 @@
-//! The messages of one round of a pass (rule D18). Every release with the initial sync responds to them.
+//! The messages of one round of a pass (rule D18).
 
 use alloc::vec::Vec;
 

@@ -24,9 +24,6 @@ pub fn describe(node: &Node, state: &RegisterState) -> String {
 /// Returns the command that helps in this state, as a suffix for the node's description of the state.
 pub fn remedy(node: &Node, state: &RegisterState) -> String {
     match (state, leader(node)) {
-        (RegisterState::OldRelease(ids), Some(leader)) if ids.contains(&leader) => {
-            format!(", or run `bruit resign` on {}", node_label(node, leader))
-        }
         // Without a copy, or with several histories, the description names the commands itself.
         (RegisterState::NeedsRecovery(_), Some(_))
             if node.registers().has_copy() && node.registers().histories().is_empty() =>

@@ -308,9 +308,6 @@ fn register_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Optio
                 names(ids)
             )
         }
-        Notice::RegisterState(RegisterState::OldRelease(ids)) => {
-            format!("registers unavailable: a release without registers runs on {}; upgrade it", names(ids))
-        }
         Notice::RegisterState(RegisterState::NeedsRecovery(ids)) => format!(
             "registers unavailable: recovery needed: the data is missing or has another history on {}, so writes may be lost",
             names(ids)

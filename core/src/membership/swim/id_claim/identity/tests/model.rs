@@ -12,7 +12,7 @@
 //!   process.
 //! - **Live**: exactly one process survives the fair ending, within a few epochs.
 //!
-//! A process of release 0.1.1 differs only in fixing its rank at startup: it never calls
+//! A process that has had an earlier contact fixes its rank at startup, and never calls
 //! [`Identity::on_first_contact`].
 //!
 //! `BRUIT_MODEL_STATES=2000000 cargo test --release -p bruit-core model -- --nocapture` explores deeper.
@@ -84,8 +84,7 @@ struct Process {
 /// When a process's priority in id conflicts (its rank) becomes final.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Ranking {
-    /// The rank is fixed when the id is claimed, because the process had an earlier contact or runs release
-    /// 0.1.1.
+    /// The rank is fixed when the id is claimed, because the process had an earlier contact.
     AtStart,
     /// The rank is fixed at the first contact, after `alone` nanoseconds. The process publishes nothing
     /// before that.
@@ -582,11 +581,11 @@ fn isolated_process_yields_to_serving_process_in_every_interleaving() {
     let alone = |alone, holder| Ranking::AtContact { alone, holder };
     let starts = [
         ("a lone process that started first", [4, 2], [alone(1, None), alone(4, None)]),
-        ("the same, and a serving process of 0.1.1", [4, 2], [Ranking::AtStart, alone(3, None)]),
+        ("the same, and a serving process with a fixed rank", [4, 2], [Ranking::AtStart, alone(3, None)]),
         ("a lone process that started later", [4, 6], [alone(1, None), alone(1, None)]),
         ("a lone process with its clock set back", [6, 1], [Ranking::AtStart, alone(1, Some(6))]),
         // The process that started earlier wins here, so only safety and liveness hold.
-        ("a lone process of 0.1.1", [4, 2], [alone(1, None), Ranking::AtStart]),
+        ("a lone process with a fixed rank", [4, 2], [alone(1, None), Ranking::AtStart]),
     ];
 
     for (name, epochs, rankings) in starts {
