@@ -88,13 +88,13 @@ impl Members {
             return;
         }
 
-        // Releases before 0.1.8 accept a removal only for their current incarnation. Naming that one is right
-        // if the process has merely refuted, because a rejoin would have published another record.
-        let has_only_refuted = current.incarnation.published() == removal.incarnation.published();
-        let incarnation = if has_only_refuted { current.incarnation } else { removal.incarnation };
         if let Some(to) = entry.send_addr() {
-            let accused =
-                Accused { incarnation, state: MemberState::Left, removed: true, boot: removal.boot };
+            let accused = Accused {
+                incarnation: removal.incarnation,
+                state: MemberState::Left,
+                removed: true,
+                boot: removal.boot,
+            };
             send(to, id, &[accused.into()], cx);
         }
 
