@@ -20,8 +20,6 @@ use crate::wire::{KvChanges, KvEntries, KvItem, KvPurpose, KvWriter};
 
 /// The maximum size of [`Slot::KvLatest`]. A table up to this size is always written whole.
 const LATEST_SLOT_BYTES_MAX: usize = 64 * 1_024;
-/// [`Slot::KvRecent`] is compacted into the table once nothing has changed for this long.
-const COMPACT_AFTER: Duration = Duration::from_secs(5);
 /// An upper bound on the encoded size of a tombstone.
 const TOMBSTONE_BYTES_MAX: usize = 300;
 
@@ -198,12 +196,6 @@ impl Kv {
         let table_write_interval =
             if self.disk.dirty.is_some() { Duration::ZERO } else { self.table_write_interval() };
         let delay = settings.persist_after + table_write_interval;
-        if self.disk.recent_bytes > 0 {
-            // Each change postpones this timer. That is safe, because `write_changes` compacts a table that
-            // never stops changing.
-            let due = (cx.now + COMPACT_AFTER).max(self.disk.written + self.table_write_interval());
-            self.deadlines.arm(Timer::Compact, due, cx.now);
-        }
 
         if self.disk.has_changed {
             self.deadlines.arm_by(Timer::Persist, cx.now + delay, cx.now);
@@ -226,28 +218,10 @@ impl Kv {
         self.arm_persist(cx);
     }
 
-    /// Writes the whole table if [`Slot::KvRecent`] has changes, because older releases cannot read that
-    /// slot.
-    pub(super) fn compact(&mut self, cx: &mut Ctx<'_>) {
-        let is_writing = self.disk.dirty.as_ref().is_some_and(DirtyKeys::awaits_table);
-        if self.disk.recent_bytes > 0 && !is_writing {
-            self.write_table(cx);
-        }
-        self.arm_persist(cx);
-    }
-
-    /// Writes the whole table when the node stops, so that an older release can read all of it.
+    /// Writes pending changes without a delay, because the node stops.
     pub(crate) fn persist_on_stop(&mut self, cx: &mut Ctx<'_>) {
-        let is_dirty = self.disk.dirty.as_ref().is_some_and(DirtyKeys::has_changes);
-        let is_due = self.disk.has_changed || is_dirty || self.table.tombstone_count() > 0;
-        if is_due && cx.config.store.persist_after > Duration::ZERO {
-            let before = self.disk.serial;
-            // Write the changes first. That write is small and fast, so they survive if the process is killed
-            // while it writes the whole table.
+        if cx.config.store.persist_after > Duration::ZERO {
             self.write_changes(cx);
-            if self.disk.serial == before {
-                self.write_table(cx);
-            }
         }
     }
 

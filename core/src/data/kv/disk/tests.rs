@@ -275,15 +275,14 @@ fn whole_table_is_written_if_the_driver_lacks_incremental_writes() {
 
 #[test]
 #[ignore = "long"]
-fn whole_table_is_written_when_the_member_stops() {
+fn member_that_stops_writes_only_its_pending_changes() {
     let mut host = host_with_large_table();
     host.write(Vec::from([Write::put("flag", "on")]));
-    host.run(5 * SECOND);
-    host.handle(Event::Command(Command::Leave { within: SECOND }));
-    host.run(2 * SECOND);
+    host.handle(Event::Command(Command::Leave { within: Duration::ZERO }));
     host.sync_all();
-    host.disk.retain(|slot, _| *slot == Slot::Kv);
-    assert_eq!(values(&host.restored()).len(), 251, "an earlier version reads this slot only");
+
+    assert!(host.written <= LATEST_SLOT_BYTES_MAX, "{} bytes for one flag", host.written);
+    assert_eq!(values(&host.restored()).len(), 251);
 }
 
 #[test]
@@ -400,16 +399,13 @@ fn disk_keeps_up_with_steady_writes_after_import() {
 // Rule D14.
 #[test]
 #[ignore = "long"]
-fn idle_member_compacts_recent_changes_into_table() {
+fn idle_member_keeps_recent_changes_without_rewriting_the_table() {
     let mut host = host_with_large_table();
     for key in 0..10 {
         host.write(Vec::from([Write::put(format!("new/{key}"), std::vec![8; 60_000])]));
     }
-    host.run(20 * SECOND);
-    host.disk.retain(|slot, _| *slot == Slot::Kv);
-    assert_eq!(values(&host.restored()).len(), 260);
-
-    host.written = 0;
     host.run(600 * SECOND);
-    assert_eq!(host.written, 0, "the table is compacted only once");
+
+    assert_eq!(values(&host.restored()).len(), 260);
+    assert!(host.written < 1 << 20, "{} bytes for ten keys", host.written);
 }
