@@ -9,9 +9,8 @@
 //!     ◄── the owners in each range, or its sub-ranges
 //! ```
 //!
-//! The lists of owners reveal lost responses. Before 0.1.9, they omit a map that has changed ever since its first
-//! write, which is why all known members are asked for as well. Nothing shows that this request was lost, so it is
-//! sent twice. Every release responds to these messages.
+//! The lists of owners reveal lost responses. The first round also asks for all known members, which saves the
+//! round trip that would follow the lists.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -22,7 +21,6 @@ use serde::{Deserialize, Serialize};
 use super::{Store, Timer};
 use crate::base::backoff::Backoff;
 use crate::base::id::NodeId;
-use crate::base::time::Time;
 use crate::membership::swim::Peers;
 use crate::transport::context::Ctx;
 use crate::transport::reconcile::{MAP_VERSIONS, Peer};
@@ -51,16 +49,6 @@ pub(super) struct Checklist {
     offered: BTreeMap<NodeId, (u64, u64)>,
     /// The size of the cluster when `asked` last covered it.
     asked_at_size: Option<usize>,
-    repetition: Repetition,
-}
-
-/// The second request for the members whose maps the partner has not offered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Repetition {
-    /// The first request does not cover the cluster yet.
-    NotPlanned,
-    DueAt(Time),
-    Sent,
 }
 
 /// Whether a message asks for the descriptions of an initial sync.
@@ -75,19 +63,12 @@ fn sub_ranges(range: KeyRange) -> impl Iterator<Item = KeyRange> {
 
 impl Checklist {
     /// Returns the members whose versions the next round requests.
-    fn take_wanted(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) -> Vec<NodeId> {
+    fn take_wanted(&mut self, peers: Peers<'_>) -> Vec<NodeId> {
         let mut wanted: Vec<NodeId> = self.listed.iter().copied().collect();
         self.asked_at_size = Some(peers.others());
 
-        let repeats = matches!(self.repetition, Repetition::DueAt(at) if at <= cx.now);
-        if repeats {
-            self.repetition = Repetition::Sent;
-        } else if self.repetition == Repetition::NotPlanned && peers.knows_cluster() {
-            self.repetition = Repetition::DueAt(cx.now + cx.config.membership.reconcile_interval);
-        }
-
         // Only the descriptions prove that the partner receives the requests.
-        if repeats || self.unanswered_rounds > 0 {
+        if self.unanswered_rounds > 0 {
             self.asked.retain(|id| self.offered.contains_key(id));
         }
         wanted.extend(peers.receivers().filter(|id| self.asked.insert(*id) && !self.listed.contains(id)));
@@ -110,7 +91,7 @@ impl Checklist {
 
     /// Sends one round. Its descriptions are requested last, so that they also mark the end of the responses.
     fn send(&mut self, to: Peer, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        let wanted = self.take_wanted(peers, cx);
+        let wanted = self.take_wanted(peers);
         if !wanted.is_empty() && self.open_ranges.is_empty() {
             self.open_ranges.insert(KeyRange::ROOT.child(0));
         }
@@ -190,7 +171,6 @@ impl Store {
             asked: BTreeSet::new(),
             offered: BTreeMap::new(),
             asked_at_size: None,
-            repetition: Repetition::NotPlanned,
         }));
         self.send_sync_round(peers, cx);
     }
@@ -260,11 +240,7 @@ impl Store {
         // Members that join together count each other, so the size of the cluster does not prove that all are known.
         let is_awaited = |owner: &NodeId| is_live(owner) || !peers.knows(*owner);
 
-        let has_all_offers = checklist.repetition == Repetition::Sent
-            || checklist.asked.iter().all(|id| checklist.offered.contains_key(id));
-
         if checklist.asked_at_size.is_some()
-            && has_all_offers
             && !checklist.listed.iter().any(is_awaited)
             && !checklist.offered.iter().any(is_missing)
         {
@@ -299,7 +275,6 @@ mod tests {
             asked: BTreeSet::new(),
             offered: BTreeMap::new(),
             asked_at_size: None,
-            repetition: Repetition::Sent,
         };
 
         let mut expected = [0; SUB_RANGES];
