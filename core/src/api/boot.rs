@@ -69,9 +69,8 @@ pub struct Boot {
     /// The seed for the node's random number generator. It must come from the operating system and must never
     /// be reused (rule F1). Simulations derive it from their own seed.
     pub seed: [u8; 32],
-    /// The last stored contents of each slot, if the driver has a disk. Fill this field with
-    /// [`restore_file`](Self::restore_file).
-    pub restored: Vec<(Slot, Vec<u8>)>,
+    /// The last contents of the slots that were ever written, or `None` if the node has no disk.
+    pub(crate) restored: Option<Vec<(Slot, Vec<u8>)>>,
 }
 
 impl Boot {
@@ -87,36 +86,44 @@ impl Boot {
             tags: BTreeMap::new(),
             epoch,
             seed,
-            restored: Vec::new(),
+            restored: None,
         }
     }
 
     /// Loads persisted state. `read` must return the last bytes stored in a slot, or `None` if the slot was
     /// never written.
     ///
-    /// Calling this also tells the node that the driver restores every slot. The node then persists small KV
-    /// changes incrementally, instead of rewriting the whole KV store each time (rule D14). It also stores
-    /// its copy of the [registers](crate::registers), and waits for those writes to be confirmed.
+    /// Calling this also tells the node that it has a disk, which must store every slot. The node then keeps its
+    /// copy of the [registers](crate::registers) there, and waits for those writes to be confirmed.
     ///
     /// Pass exactly the bytes of [`Action::Store`](crate::Action::Store). The node cannot detect that they
     /// are damaged, so use this method only with storage that has its own checksums, such as a database. For
     /// files or flash memory, use [`restore_file`](Self::restore_file).
     pub fn restore(&mut self, mut read: impl FnMut(Slot) -> Option<Vec<u8>>) {
-        let content = |slot: &Slot| Some((*slot, read(*slot).or_else(|| Self::default_content(*slot))?));
-        self.restored = Slot::ALL.iter().filter_map(content).collect();
+        self.restored = Some(Slot::ALL.iter().filter_map(|&slot| Some((slot, read(slot)?))).collect());
     }
 
-    /// Returns the restored content of a slot.
-    pub(crate) fn slot(&self, wanted: Slot) -> Option<&[u8]> {
-        self.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes)
+    /// Returns the restored content of a slot, or `None` if the slot was never written or the node has no disk.
+    #[must_use]
+    pub fn slot(&self, wanted: Slot) -> Option<&[u8]> {
+        self.restored.iter().flatten().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes)
     }
 
-    /// Returns the content to restore for a slot that was never written. The slots that early drivers did not
-    /// have get empty content, which tells the node that the driver supports those slots.
-    pub(crate) fn default_content(slot: Slot) -> Option<Vec<u8>> {
-        let is_for_registers = matches!(slot, Slot::Registers | Slot::RegistersLog | Slot::RegisterUse);
-        let is_for_votes = matches!(slot, Slot::Lease | Slot::Founders);
-        (is_for_registers || is_for_votes || matches!(slot, Slot::KvRecent | Slot::KvLatest)).then(Vec::new)
+    /// Replaces the content of one slot. The node then has a disk, even if the content is `None`.
+    pub(crate) fn set_slot(&mut self, slot: Slot, content: Option<Vec<u8>>) {
+        let restored = self.restored.get_or_insert_default();
+        restored.retain(|(other, _)| *other != slot);
+        restored.extend(content.map(|content| (slot, content)));
+    }
+
+    pub(crate) const fn has_disk(&self) -> bool {
+        self.restored.is_some()
+    }
+
+    /// Gives the node a disk with these slots.
+    #[cfg(test)]
+    pub(crate) fn with_slots(self, slots: impl IntoIterator<Item = (Slot, Vec<u8>)>) -> Self {
+        Self { restored: Some(slots.into_iter().collect()), ..self }
     }
 
     /// Returns the likely mistakes of the event loop. They are no errors, because a test may intend them.
@@ -130,7 +137,7 @@ impl Boot {
         if [1_000, 1_000_000, 1_000_000_000].into_iter().any(is_recent) {
             mistakes.push(BootMistake::EpochUnit);
         }
-        if config.election.durable && self.restored.is_empty() {
+        if config.election.durable && !self.has_disk() {
             mistakes.push(BootMistake::NothingRestored);
         }
         mistakes
@@ -176,13 +183,12 @@ impl Boot {
     /// id yet.
     pub(crate) fn epoch(&self, random: u64) -> Result<u64, ConfigError> {
         let random = random & ((1 << EPOCH_RANDOM_BITS) - 1);
-        let stored = self.restored.iter().find(|(slot, _)| *slot == Slot::Epoch);
 
         let clock = plausible_clock(self.epoch).unwrap_or(0).max(1);
-        let Some((slot, bytes)) = stored else { return Ok(clock + random) };
+        let Some(bytes) = self.slot(Slot::Epoch) else { return Ok(clock + random) };
 
-        let invalid = ConfigError::Restored { slot: *slot };
-        let stored = u64::from_le_bytes(bytes.as_slice().try_into().map_err(|_| invalid.clone())?);
+        let invalid = ConfigError::Restored { slot: Slot::Epoch };
+        let stored = u64::from_le_bytes(bytes.try_into().map_err(|_| invalid.clone())?);
         if stored >= BOOT_EPOCH_END - 1 { Err(invalid) } else { Ok(clock.max(stored + 1) + random) }
     }
 }
@@ -238,8 +244,6 @@ pub enum Phase {
 
 #[cfg(test)]
 mod tests {
-    use std::vec;
-
     use super::*;
 
     // Rule A1: an epoch is never reused.
@@ -247,7 +251,7 @@ mod tests {
     fn initial_epoch_exceeds_stored_epoch_for_any_random_offset() {
         let mut boot = Boot::new(NodeId(1), "n1", SocketAddr::from(([10, 0, 0, 1], 7)), 5, [1; 32]);
         let stored = (1_u64 << EPOCH_RANDOM_BITS) + 77;
-        boot.restored = vec![(Slot::Epoch, stored.to_le_bytes().to_vec())];
+        boot.set_slot(Slot::Epoch, Some(stored.to_le_bytes().to_vec()));
 
         assert_eq!(boot.epoch(0), Ok(stored + 1));
         assert_eq!(boot.epoch(u64::MAX), Ok(stored + (1 << EPOCH_RANDOM_BITS)));
@@ -263,7 +267,7 @@ mod tests {
         assert_eq!(boot.epoch(0), Ok(1), "epoch 0 is reserved");
         assert_ne!(boot.epoch(1), boot.epoch(2), "nothing is stored");
 
-        boot.restored = vec![(Slot::Epoch, 77_u64.to_le_bytes().to_vec())];
+        boot.set_slot(Slot::Epoch, Some(77_u64.to_le_bytes().to_vec()));
         boot.epoch = 5_000;
         assert_ne!(boot.epoch(1), boot.epoch(2), "the clock is ahead of the stored epoch");
     }

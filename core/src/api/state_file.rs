@@ -100,7 +100,8 @@ impl Boot {
     /// Verifies and loads the [state file](crate::state_file) of a slot. Pass `None` if the file does not
     /// exist.
     ///
-    /// Call this once for each slot in [`Slot::ALL`]. Treat a file that exists but cannot be read as an
+    /// Call this once for each slot in [`Slot::ALL`]. The first call tells the node that it has a disk, which must
+    /// store every slot. Treat a file that exists but cannot be read as an
     /// error, and not as a missing file: a voter that forgets its ballot can repeat fencing tokens.
     ///
     /// ```
@@ -130,9 +131,7 @@ impl Boot {
             return Err(ConfigError::OtherOwner { slot, owner });
         }
 
-        let content = decoded.map(|(_, content)| content.to_vec()).or_else(|| Self::default_content(slot));
-        self.restored.retain(|(restored, _)| *restored != slot);
-        self.restored.extend(content.map(|content| (slot, content)));
+        self.set_slot(slot, decoded.map(|(_, content)| content.to_vec()));
         Ok(())
     }
 }

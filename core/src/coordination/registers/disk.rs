@@ -40,14 +40,12 @@ impl Boot {
     /// If no member has another copy, the registers then need a recovery, instead of starting empty. That does
     /// not apply if [`Slot::RegisterUse`] shows that the files had no data.
     pub fn mark_registers_damaged(&mut self) {
-        let has_snapshot =
-            self.restored.iter().any(|(slot, bytes)| *slot == Slot::Registers && !bytes.is_empty());
+        let is_missing = |slot| self.slot(slot).unwrap_or_default().is_empty();
 
         // Either remaining file shows the loss by itself. Otherwise, supply a log that lacks its entries.
-        for (slot, bytes) in &mut self.restored {
-            if *slot == Slot::RegistersLog && bytes.is_empty() && !has_snapshot {
-                *bytes = LogHeader { stamp: Stamp::LOST, ..LogHeader::default() }.encode();
-            }
+        if self.has_disk() && is_missing(Slot::Registers) && is_missing(Slot::RegistersLog) {
+            let log = LogHeader { stamp: Stamp::LOST, ..LogHeader::default() }.encode();
+            self.set_slot(Slot::RegistersLog, Some(log));
         }
     }
 }

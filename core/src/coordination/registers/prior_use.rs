@@ -33,7 +33,7 @@ pub(super) struct PriorUse {
 }
 
 impl PriorUse {
-    /// Restores the slot, which is `None` if the driver does not support it, and empty if it was never
+    /// Restores the slot, which is `None` if the node has no disk, and empty if it was never
     /// written. `generation` comes from the stored roster.
     pub(super) fn restore(slot: Option<&[u8]>, generation: Generation) -> Result<Self, Slot> {
         let written = slot.filter(|bytes| !bytes.is_empty());

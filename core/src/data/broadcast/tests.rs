@@ -457,7 +457,7 @@ fn persisted_seen_set_prevents_redelivery_after_restart() {
 
     lan.nodes.remove(&2);
     let mut reboot = boot(2, 2);
-    reboot.restored.push((Slot::SeenSet, seen_set));
+    reboot.set_slot(Slot::SeenSet, Some(seen_set));
     lan.start(reboot, &config(broadcast));
     for _ in 0..20 {
         lan.run(500);
@@ -490,7 +490,7 @@ fn anti_entropy_ignores_a_sender_that_is_known_only_from_disk() {
     // because node 2 does not know the origin and would reject them forever.
     lan.nodes.clear();
     let mut reboot = boot(1, 2);
-    reboot.restored.push((Slot::SeenSet, seen_set));
+    reboot.set_slot(Slot::SeenSet, Some(seen_set));
     lan.start(reboot, &config(broadcast.clone()));
     lan.start(boot(2, 2), &config(broadcast.clone()));
     lan.run(60_000);
@@ -542,7 +542,7 @@ fn restarted_sender_raises_its_epoch_if_a_peer_remembers_a_higher_one() {
     // Both members crash. The origin loses its disk, and its clock is set back.
     lan.nodes.clear();
     let mut reboot = boot(1, 2);
-    reboot.restored.push((Slot::SeenSet, seen_set));
+    reboot.set_slot(Slot::SeenSet, Some(seen_set));
     lan.start(reboot, &config(broadcast.clone()));
     lan.start(boot(2, 2), &config(broadcast));
     lan.run(10_000);
@@ -587,7 +587,7 @@ fn messages_of_non_member_are_not_requested() {
     lan.nodes.clear();
     lan.kinds.clear();
     let mut reboot = boot(1, 2);
-    reboot.restored.push((Slot::SeenSet, seen_set));
+    reboot.set_slot(Slot::SeenSet, Some(seen_set));
     lan.start(reboot, &config(broadcast.clone()));
     lan.start(boot(2, 2), &config(broadcast));
     lan.run(60_000);

@@ -35,10 +35,12 @@ pub(super) struct Disk {
     latest_bytes: Option<usize>,
     /// Whether the table has changed since the last write of any slot.
     has_changed: bool,
+    /// Whether the node has a disk. Otherwise no write is ever confirmed.
+    exists: bool,
     /// Whether the process has started with a table on its disk.
     pub(super) is_restored: bool,
-    /// The changes that the table on disk is missing. `None` if the driver may not support the storage slots
-    /// for incremental writes, in which case every write contains the whole table (rule D14).
+    /// The changes that the table on disk is missing (rule D14). `None` if `store.persist_after` is zero, because
+    /// changes are then not written.
     dirty: Option<DirtyKeys>,
 }
 
@@ -59,6 +61,15 @@ impl Disk {
     pub(super) fn on_evicted(&mut self, key: &Key, entry: Entry) {
         if let Some(dirty) = &mut self.dirty {
             dirty.forget(key, entry);
+        }
+    }
+
+    /// Starts a write. Without a disk, it counts as complete, because each later write would otherwise repeat all
+    /// changes since the start.
+    fn store(&mut self, slot: Slot, serial: u64, bytes: &[u8], cx: &mut Ctx<'_>) {
+        cx.out.store(slot, serial, bytes);
+        if let Some(dirty) = self.dirty.as_mut().filter(|_| !self.exists) {
+            dirty.on_stored(slot, serial);
         }
     }
 
@@ -94,19 +105,14 @@ impl Kv {
 
     /// Restores the table that an earlier process has persisted (rule D11).
     pub(crate) fn restore(&mut self, boot: &Boot, config: &Config, now: Time) -> Result<(), ConfigError> {
-        let content =
-            |wanted| boot.restored.iter().find(|(slot, _)| *slot == wanted).map(|(_, bytes)| &**bytes);
-        let small = [Slot::KvRecent, Slot::KvLatest].map(|slot| (slot, content(slot)));
-        let has_small_slots = small.iter().all(|(_, content)| content.is_some());
+        self.disk.exists = boot.has_disk();
         self.disk.written = now;
-        self.disk.dirty =
-            (has_small_slots && config.store.persist_after > Duration::ZERO).then(DirtyKeys::default);
+        self.disk.dirty = (config.store.persist_after > Duration::ZERO).then(DirtyKeys::default);
 
-        // An empty slot was never written.
-        let written = small
+        let written = [Slot::KvRecent, Slot::KvLatest]
             .into_iter()
-            .filter_map(|(slot, bytes)| Some((slot, bytes.filter(|bytes| !bytes.is_empty())?)));
-        let Some(table) = content(Slot::Kv) else {
+            .filter_map(|slot| Some((slot, boot.slot(slot).filter(|bytes| !bytes.is_empty())?)));
+        let Some(table) = boot.slot(Slot::Kv) else {
             written.for_each(|(slot, _)| self.disk.on_slot_outdated(slot));
             return Ok(());
         };
@@ -185,18 +191,15 @@ impl Kv {
         }
     }
 
-    /// Schedules the next disk write. Without incremental writes, larger tables are written less often.
-    /// Tombstones are rewritten periodically to update their remaining retention.
+    /// Schedules the next disk write. Tombstones are rewritten periodically to update their remaining
+    /// retention.
     pub(super) fn arm_persist(&mut self, cx: &Ctx<'_>) {
         let settings = &cx.config.store;
         if settings.persist_after == Duration::ZERO {
             return;
         }
 
-        let table_write_interval =
-            if self.disk.dirty.is_some() { Duration::ZERO } else { self.table_write_interval() };
-        let delay = settings.persist_after + table_write_interval;
-
+        let delay = settings.persist_after;
         if self.disk.has_changed {
             self.deadlines.arm_by(Timer::Persist, cx.now + delay, cx.now);
         } else if self.table.tombstone_count() > 0 {
@@ -204,25 +207,10 @@ impl Kv {
         }
     }
 
-    /// Returns the minimum interval between writes of the whole table: one second per MiB, because every
-    /// member writes it.
-    fn table_write_interval(&self) -> Duration {
-        Duration::from_secs(1) * u32::try_from(self.table.bytes() >> 20).unwrap_or(u32::MAX)
-    }
-
     /// Writes pending changes, or refreshes the persisted tombstones.
     pub(super) fn persist(&mut self, cx: &mut Ctx<'_>) {
-        if cx.config.store.persist_after > Duration::ZERO {
-            self.write_changes(cx);
-        }
+        self.write_changes(cx);
         self.arm_persist(cx);
-    }
-
-    /// Writes pending changes without a delay, because the node stops.
-    pub(crate) fn persist_on_stop(&mut self, cx: &mut Ctx<'_>) {
-        if cx.config.store.persist_after > Duration::ZERO {
-            self.write_changes(cx);
-        }
     }
 
     /// Whether the whole table is within the size limit of the smallest incremental write.
@@ -232,7 +220,7 @@ impl Kv {
 
     /// Persists the changes in the smallest storage slot that can hold them. Writes the whole table instead
     /// once the total bytes written to [`Slot::KvRecent`] would exceed the table's size (rule D14).
-    fn write_changes(&mut self, cx: &mut Ctx<'_>) {
+    pub(crate) fn write_changes(&mut self, cx: &mut Ctx<'_>) {
         let has_tombstones = self.table.tombstone_count() > 0;
         if !self.disk.has_changed && !has_tombstones {
             return;
@@ -241,7 +229,7 @@ impl Kv {
         let fits_smallest_slot = self.fits_smallest_slot();
         let latest_max = self.disk.latest_bytes();
         let age = cx.now.since(self.disk.written);
-        let Some(dirty) = &mut self.disk.dirty else { return self.write_table(cx) };
+        let Some(dirty) = &mut self.disk.dirty else { return };
         let is_old = has_tombstones && age >= cx.config.store.kv_grace / 8;
         let may_write_table = !dirty.awaits_table();
         if may_write_table && (fits_smallest_slot || is_old || !dirty.has_table()) {
@@ -268,7 +256,7 @@ impl Kv {
 
         dirty.on_slot_used(slot);
         self.disk.has_changed = false;
-        cx.out.store(slot, serial, &bytes);
+        self.disk.store(slot, serial, &bytes, cx);
     }
 
     /// Writes all values and all tombstones.
@@ -289,7 +277,7 @@ impl Kv {
         }
 
         self.clear_outdated_slots(cx);
-        cx.out.store(Slot::Kv, self.disk.serial, &bytes);
+        self.disk.store(Slot::Kv, self.disk.serial, &bytes, cx);
     }
 
     /// Clears the small slots whose changes precede the table on disk.

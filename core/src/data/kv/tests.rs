@@ -20,7 +20,7 @@ use crate::api::command::{Answer, Command, Expect, Write};
 use crate::api::config::Config;
 use crate::api::error::{Field, Rejected};
 use crate::api::event::Event;
-use crate::base::id::{NodeId, Slot, Version};
+use crate::base::id::{NodeId, Version};
 use crate::base::key::Key;
 use crate::base::limits::KEY_BYTES_MAX;
 use crate::base::time::Time;
@@ -68,8 +68,7 @@ impl Lan {
     fn restart_kv_member(&mut self, id: u64, with_disk: bool, config: &Config) {
         let mut boot = boot(id, self.now.as_nanos() + SECOND);
         if with_disk {
-            let saved = self.stored.iter().rev().find(|(of, slot, ..)| (*of, *slot) == (id, Slot::Kv));
-            boot.restored = saved.map(|(.., bytes)| (Slot::Kv, bytes.clone())).into_iter().collect();
+            boot = boot.with_slots(self.kv_slots(id));
         }
         self.start(boot, config);
     }

@@ -258,7 +258,7 @@ fn restart_does_not_extend_ttl() {
 
     let saved = lan.stored.iter().rfind(|(id, slot, ..)| *id == 2 && *slot == Slot::Map);
     let mut reboot = boot(2, 9);
-    reboot.restored.push((Slot::Map, saved.expect("the map was stored").3.clone()));
+    reboot.set_slot(Slot::Map, Some(saved.expect("the map was stored").3.clone()));
     lan.nodes.remove(&2);
     lan.start(reboot, &config());
     lan.run(3_000);
@@ -279,7 +279,7 @@ fn restarted_member_keeps_its_map_only_if_restored() {
         let saved = saved.expect("the map was stored").3.clone();
         let mut reboot = boot(2, 9);
         if has_disk {
-            reboot.restored.push((Slot::Map, saved));
+            reboot.set_slot(Slot::Map, Some(saved));
         }
         lan.nodes.remove(&2);
         lan.start(reboot, &config());
@@ -531,7 +531,7 @@ fn lan_with_stamp(stamp: u64) -> Lan {
     let mut map = SegmentWriter::new(0);
     map.push(&Part { version: 1, stamp, key: "k", value: Some(b"old"), life: None });
     let mut first = boot(1, 1);
-    first.restored = vec![(Slot::Map, map.finish(0, 1, 1))];
+    first.set_slot(Slot::Map, Some(map.finish(0, 1, 1)));
     let mut lan = Lan::new(0);
     lan.start(first, &config());
     lan.start(boot(2, 1), &config());

@@ -291,7 +291,7 @@ fn node_restarted_in_inactive_domain_goes_dormant_after_joining() {
 
     let (_, _, _, bytes) =
         lan.stored.iter().rfind(|(_, slot, ..)| *slot == Slot::Roster).expect("the slot was written").clone();
-    let boot = crate::api::boot::Boot { restored: std::vec![(Slot::Roster, bytes)], ..boot(3, 9) };
+    let boot = boot(3, 9).with_slots([(Slot::Roster, bytes)]);
     lan.start(boot, &Config::lan("test"));
     lan.run(5_000);
 

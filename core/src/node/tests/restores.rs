@@ -13,7 +13,7 @@ use crate::wire::{KvChanges, KvItem, KvPurpose, KvState, KvWriter, Part, Put as 
 
 /// Returns the slot that `Node::new` refuses, if any.
 fn refused(restored: Vec<(Slot, Vec<u8>)>) -> Option<Slot> {
-    let boot = Boot { restored, ..Boot::new(NodeId(1), "one", virtual_addr(1), 7, [7; 32]) };
+    let boot = Boot::new(NodeId(1), "one", virtual_addr(1), 7, [7; 32]).with_slots(restored);
     let error = Node::new(boot, Config::local("test"), Time::ZERO).err()?;
     let ConfigError::Restored { slot } = error else { panic!("the boot is valid, but: {error}") };
     Some(slot)

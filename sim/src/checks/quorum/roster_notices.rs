@@ -112,7 +112,8 @@ mod tests {
     /// Returns a node that started from another cluster's disk, so that its roster is unverified.
     fn unverified_node() -> Node {
         let mut boot = Boot::new(NodeId(1), "n1", virtual_addr(1), 9, [9; 32]);
-        boot.restored = foreign::disk(NodeId(1), [4; 32]);
+        let mut disk = super::BTreeMap::from_iter(foreign::disk(NodeId(1), [4; 32]));
+        boot.restore(|slot| disk.remove(&slot));
         let mut node = Node::new(boot, Config::lan("fixture"), Time::ZERO)
             .expect("the boot and the configuration are valid");
         node.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);

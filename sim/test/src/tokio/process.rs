@@ -69,10 +69,11 @@ pub struct Service {
 impl Service {
     pub(super) fn new(world: Arc<World>, boot: Boot) -> Self {
         let random = Random::of(hash_bytes(&boot.seed), Purpose::App, 0);
+        let slots = Slot::ALL.iter().filter_map(|&slot| Some((slot, boot.slot(slot)?.to_vec()))).collect();
         Self {
             last_step: Step { seed: world.seed, node: Index(0), at: Time::ZERO, age: Duration::ZERO },
             world,
-            machine: Arc::new(Machine::new(boot.addr, boot.restored, random)),
+            machine: Arc::new(Machine::new(boot.addr, slots, random)),
             executor: None,
             driver: None,
             node: None,

@@ -252,8 +252,8 @@ fn new_cluster_command_is_rejected_after_joining_or_restoring_state() {
     let mut lan = sole_voter();
     assert_eq!(lan.refused(1, Command::NewCluster), Rejected::NotNew);
     for slot in [Slot::Roster, Slot::Ballot] {
-        let mut boot = lan.boot_from_disk(1);
-        boot.restored.retain(|(other, _)| *other == slot);
+        let disk = lan.boot_from_disk(1);
+        let boot = disk.clone().with_slots(disk.slot(slot).map(|bytes| (slot, bytes.to_vec())));
         lan.nodes.insert(1, Node::new(boot, durable(), lan.now).expect("a valid disk"));
         assert_eq!(lan.refused(1, Command::NewCluster), Rejected::NotNew, "{slot:?}");
     }

@@ -258,19 +258,22 @@ fn small_change_after_large_import_is_durable_within_a_second() {
 
 // Rule D14.
 #[test]
-#[ignore = "long"]
-fn whole_table_is_written_if_the_driver_lacks_incremental_writes() {
-    let mut host = host_with_large_table();
-    let mut boot = host.boot();
-    boot.restored.retain(|(slot, _)| *slot != Slot::KvLatest && *slot != Slot::KvRecent);
-    host.node = Node::new(boot, config(), host.now).expect("the disk is valid");
-    host.handle(Event::Command(Command::Join { seeds: Vec::new() }));
+fn node_without_a_disk_does_not_repeat_its_unconfirmed_changes() {
+    let mut lan = crate::tests::lan::Lan::with(1, &config());
+    for key in 0..10 {
+        lan.command(1, Command::Kv(Vec::from([Write::put(format!("long/{key}"), std::vec![7; 60_000])])));
+        lan.run(2_000);
+    }
 
-    host.disk.clear();
-    host.write(Vec::from([Write::put("flag", "on")]));
-    host.run(60 * SECOND);
-    assert_eq!(host.disk.keys().collect::<Vec<_>>(), [&Slot::Kv]);
-    assert_eq!(values(&host.restored()), values(&host.node));
+    // This write may exceed the smallest slot, together with the previous change.
+    lan.command(1, Command::Kv(Vec::from([Write::put("first", "on")])));
+    lan.run(2_000);
+    lan.stored.clear();
+
+    lan.command(1, Command::Kv(Vec::from([Write::put("second", "on")])));
+    lan.run(2_000);
+    let written: usize = lan.stored.iter().map(|(.., bytes)| bytes.len()).sum();
+    assert!((1..=LATEST_SLOT_BYTES_MAX).contains(&written), "{written} bytes for one flag");
 }
 
 #[test]

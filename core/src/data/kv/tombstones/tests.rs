@@ -10,7 +10,6 @@ use proptest::prelude::*;
 use crate::api::action::Notice;
 use crate::api::command::{Command, Write};
 use crate::api::config::Config;
-use crate::base::id::Slot;
 use crate::base::key::Key;
 use crate::base::time::Time;
 use crate::data::kv::entry::Entry;
@@ -65,9 +64,7 @@ proptest! {
 
 /// Starts a member from its disk, with a low tombstone limit.
 fn start(lan: &mut Lan, id: u64) {
-    let mut boot = boot(id, lan.now.as_nanos() + 1_000_000_000);
-    let saved = lan.stored.iter().rfind(|(of, slot, ..)| (*of, *slot) == (id, Slot::Kv));
-    boot.restored = saved.map(|(.., bytes)| (Slot::Kv, bytes.clone())).into_iter().collect();
+    let boot = boot(id, lan.now.as_nanos() + 1_000_000_000).with_slots(lan.kv_slots(id));
     let node =
         Node::new(boot, Config::lan("test"), lan.now).expect("the configuration is valid").remembering(MAX);
     lan.nodes.insert(id, node);

@@ -55,7 +55,7 @@ fn map_makes_its_reader_request_the_missing_record_of_a_restarted_owner() {
 fn application_is_notified_when_a_restored_map_becomes_current() {
     let mut lan = ready();
     lan.dropped_kinds = std::vec![Kind::Publish];
-    lan.start(crate::api::boot::Boot { restored: std::vec![saved_map(&lan)], ..boot(2, 1 << 40) }, &config());
+    lan.start(boot(2, 1 << 40).with_slots([saved_map(&lan)]), &config());
     lan.run(1_000);
     assert_eq!(current(&lan), [""; 0]);
 

@@ -67,10 +67,7 @@ fn equal_value_is_rewritten_if_the_local_copy_may_be_stale() {
     lan.run(2_000);
 
     let (.., map) = lan.stored.iter().rfind(|(_, slot, ..)| *slot == Slot::Map).expect("stored").clone();
-    lan.start(
-        crate::api::boot::Boot { restored: std::vec![(Slot::Map, map)], ..boot(1, 1 << 40) },
-        &config(),
-    );
+    lan.start(boot(1, 1 << 40).with_slots([(Slot::Map, map)]), &config());
     assert_eq!(lan.text(1, 1, "k"), some("a"));
 
     assert_eq!(

@@ -47,7 +47,7 @@ fn add_stale_member(lan: &mut Lan, id: u64) {
         let stored = old.stored.iter().rfind(|(by, slot, ..)| (*by, *slot) == (id, wanted));
         (wanted, stored.expect("the slot was written").3.clone())
     });
-    lan.start(Boot { restored: restored.into(), ..boot(id, 2) }, &config());
+    lan.start(boot(id, 2).with_slots(restored), &config());
 }
 
 /// Returns the first member that adopted a roster.

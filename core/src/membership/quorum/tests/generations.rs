@@ -57,7 +57,7 @@ impl Lan {
     }
 
     fn restart(&mut self, id: u64, epoch: u64, restored: Slots) {
-        self.start(crate::api::boot::Boot { restored, ..boot(id, epoch) }, &config());
+        self.start(boot(id, epoch).with_slots(restored), &config());
     }
 
     fn version(&self, id: u64) -> RosterVersion {
@@ -430,7 +430,7 @@ fn node_from_another_cluster_cannot_become_a_voter_in_lease_mode() {
 
     lan.nodes.remove(&2);
     lan.dropped_kinds.push(Kind::RosterPart);
-    lan.start(crate::api::boot::Boot { restored: disk, ..boot(2, 9) }, &config);
+    lan.start(boot(2, 9).with_slots(disk), &config);
     lan.run(20_000);
     let change = || Command::ChangeRoster(RosterChange::Replace(voters([1, 2])));
     assert_eq!(lan.refused(1, change()), Rejected::OtherRoster(NodeId(2)));

@@ -32,7 +32,7 @@ fn writes(lan: &Lan, id: u64) -> Vec<Vec<u8>> {
 
 fn restart(lan: &mut Lan, id: u64, config: &Config, seeds: &[u64]) {
     let mut boot = boot(id, lan.now.as_nanos());
-    boot.restored = writes(lan, id).pop().map(|bytes| (Slot::Members, bytes)).into_iter().collect();
+    boot.set_slot(Slot::Members, writes(lan, id).pop());
     lan.start_with_seeds(id, boot, config, seeds);
 }
 

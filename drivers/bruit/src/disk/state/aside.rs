@@ -224,7 +224,7 @@ fn is_cluster_archive(mark: &str) -> bool {
 fn roster(content: &[u8]) -> Option<Roster> {
     let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let mut boot = Boot::new(NodeId::from_name("reader"), "reader", addr, 1, [0; 32]);
-    boot.restored = vec![(Slot::Roster, content.to_vec())];
+    boot.restore(|slot| (slot == Slot::Roster).then(|| content.to_vec()));
     let node = Node::with_layers(Layers::MEMBERSHIP, boot, Config::local("reader"), Time::ZERO).ok()?;
     node.quorum().roster().cloned()
 }

@@ -50,7 +50,7 @@ fn minority() -> Lan {
 
 impl Lan {
     fn start_beside(&mut self, id: u64, seed: u64, restored: Slots) {
-        self.start_with_seeds(id, crate::api::boot::Boot { restored, ..boot(id, 9) }, &config(), &[seed]);
+        self.start_with_seeds(id, boot(id, 9).with_slots(restored), &config(), &[seed]);
     }
 
     /// Ends the partition, and introduces a member to the running cluster. The rosters arrive last.
@@ -206,7 +206,7 @@ fn a_withheld_map_survives_another_restart() {
 
     let mut restored = lan.disk(4);
     restored.extend(staging_disks()[0].iter().filter(|(slot, _)| *slot == Slot::Roster).cloned());
-    lan.start_with_seeds(4, crate::api::boot::Boot { restored, ..boot(4, 99) }, &config(), &[5]);
+    lan.start_with_seeds(4, boot(4, 99).with_slots(restored), &config(), &[5]);
     assert_eq!(lan.nodes[&4].store().map(NodeId(4), "").count(), 3);
 }
 
