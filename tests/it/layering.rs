@@ -3,8 +3,9 @@
 //! Modules in an import cycle cannot be understood separately. Plain data that several subsystems use belongs
 //! below those subsystems.
 
+mod cycles;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -174,18 +175,21 @@ fn import_from_a_higher_layer_is_detected() {
 }
 
 #[test]
-fn files_within_module_have_no_import_cycles() {
-    let mut cycles = Vec::new();
-    for (root, modules) in [
-        ("core/src", &CORE_LAYERS.map(|(folder, _)| folder)[..]),
-        ("drivers/bruit/src", &DRIVER_LAYERS),
-        ("drivers/agent/src", &AGENT_LAYERS),
+fn files_have_no_import_cycles() {
+    let mut errors = Vec::new();
+    for root in [
+        "core/src/lib.rs",
+        "drivers/bruit/src/lib.rs",
+        "drivers/agent/src/main.rs",
+        "sim/src/lib.rs",
+        "sim/test/src/lib.rs",
     ] {
-        for module in modules {
-            find_cycles(&source(root).join(module).with_extension("rs"), &mut cycles);
+        let cycle = cycles::among_files(&cycles::read_crate(&source(root)));
+        if !cycle.is_empty() {
+            errors.push(format!("{root}: {cycle:?}"));
         }
     }
-    assert!(cycles.is_empty(), "{cycles:?}");
+    assert!(errors.is_empty(), "{errors:#?}");
 }
 
 #[test]
@@ -198,7 +202,6 @@ fn simulator_modules_have_no_import_cycles() {
 fn assert_no_import_cycles(root: &Path) {
     let names: BTreeSet<String> = modules(&code(&root.join("lib.rs"))).map(String::from).collect();
 
-    let mut cycles = Vec::new();
     let mut uses = BTreeMap::new();
     for name in &names {
         let file = root.join(name).with_extension("rs");
@@ -206,11 +209,10 @@ fn assert_no_import_cycles(root: &Path) {
         collect_imports(&file, &mut others);
         others.retain(|other| other != name && names.contains(other));
         uses.insert(name.clone(), others);
-        find_cycles(&file, &mut cycles);
     }
 
-    cycles.extend(Some(cycle(uses)).filter(|cycle| !cycle.is_empty()));
-    assert!(cycles.is_empty(), "{cycles:?}");
+    let cycle = cycle(uses);
+    assert!(cycle.is_empty(), "{cycle:?}");
 }
 
 /// Collects the top-level modules that a file and its submodules import.
@@ -230,52 +232,19 @@ fn import_cycle_is_detected() {
     assert_eq!(cycle([uses("a", &["b"]), uses("b", &["a"]), uses("c", &[])].into()), ["a", "b"]);
 }
 
-/// Searches recursively for import cycles among the submodules of `file`.
-fn find_cycles(file: &Path, cycles: &mut Vec<Vec<String>>) {
-    let code = code(file);
-    let path = |name: &str| file.with_extension("").join(name).with_extension("rs");
-
-    // Resolves a re-exported name to the submodule that defines it.
-    let exports = |name: &str| {
-        let reexports =
-            code.split("use ").skip(1).filter_map(|import| import.split_once(';')?.0.split_once("::"));
-        let mut found =
-            reexports.filter(|(_, names)| names.split([',', '{', '}', ' ']).any(|word| word == name));
-        found.next().map(|(file, _)| String::from(file))
-    };
-
-    let names: BTreeSet<String> = modules(&code).map(String::from).collect();
-    let mut uses = BTreeMap::new();
-    for name in &names {
-        let source = self::code(&path(name));
-        let parent = module_path(file);
-        let named = ["super::", &format!("crate::{parent}::")].map(|root| imports(&source, root));
-        let others = named.into_iter().flatten().map(|word| exports(&word).unwrap_or(word));
-        uses.insert(name.clone(), others.filter(|other| other != name && names.contains(other)).collect());
-        find_cycles(&path(name), cycles);
-    }
-
-    cycles.extend(Some(cycle(uses)).filter(|cycle| !cycle.is_empty()));
-}
-
-/// Returns the path of a file's module within its crate, such as `data::kv`.
-fn module_path(file: &Path) -> String {
-    let file = file.with_extension("");
-    let mut names: Vec<_> =
-        file.iter().rev().take_while(|name| *name != "src").map(OsStr::to_string_lossy).collect();
-    names.reverse();
-    names.join("::")
-}
-
-/// Returns the files that are part of an import cycle or depend on one.
+/// Returns the modules that are part of an import cycle, or lie between two cycles.
 fn cycle(mut uses: BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
-    while let Some(leaf) = uses.iter().find(|(_, others)| others.is_empty()).map(|(file, _)| file.clone()) {
-        uses.remove(&leaf);
-        for others in uses.values_mut() {
-            others.remove(&leaf);
+    loop {
+        let used: BTreeSet<String> = uses.values().flatten().cloned().collect();
+        let before = uses.clone();
+        uses.retain(|name, others| {
+            used.contains(name) && others.iter().any(|other| before.contains_key(other))
+        });
+
+        if uses.len() == before.len() {
+            return uses.into_keys().collect();
         }
     }
-    uses.into_keys().collect()
 }
 
 fn layer(order: &[&str], module: &str) -> Option<usize> {

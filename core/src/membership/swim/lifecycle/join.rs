@@ -17,13 +17,13 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::join_targets::{JoinTarget, TRIES_MIN, TemporaryPortDatagram};
-use super::local::UNKNOWN_ADDR;
 use super::multicast::is_multicast_join;
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::error::Field;
 use crate::base::id::{MemberState, NodeId, is_multicast_or_broadcast, is_reachable};
 use crate::membership::swim::id_claim::identity::UpdateWithBoot;
+use crate::membership::swim::own_addr::UNKNOWN_ADDR;
 use crate::membership::swim::sender::UNANSWERED_INTRODUCTIONS_MAX;
 use crate::membership::swim::source::Challenge;
 use crate::membership::swim::table::Entry;

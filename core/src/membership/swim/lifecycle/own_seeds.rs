@@ -9,12 +9,11 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::local::UNKNOWN_ADDR;
 use crate::base::backoff::Backoff;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::membership::swim::Membership;
-use crate::membership::swim::paths::OBSERVERS_REQUIRED;
+use crate::membership::swim::own_addr::{OBSERVERS_REQUIRED, UNKNOWN_ADDR};
 use crate::transport::context::Ctx;
 use crate::wire::Record;
 

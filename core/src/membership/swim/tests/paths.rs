@@ -10,7 +10,7 @@ use crate::tests::lan::{Lan, addr, with_ctx};
 use crate::transport::reconcile::Peer;
 use crate::wire::{self, Join};
 
-const UNKNOWN_ADDR: SocketAddr = lifecycle::local::UNKNOWN_ADDR;
+const UNKNOWN_ADDR: SocketAddr = own_addr::UNKNOWN_ADDR;
 
 /// Starts processes 1 to `n`, with process 1 as the seed. The processes in `learn` have no configured
 /// address.
