@@ -230,8 +230,10 @@ pub(crate) const fn incarnation(epoch: u64, counter: u32) -> Incarnation {
 
 /// Returns a member with this id, whose incarnation has epoch 1 and this counter.
 pub(crate) fn member(id: u64, counter: u32, state: MemberState) -> Member<'static> {
-    let node = node(id, 1, config());
-    let mut member = node.member(NodeId(id)).expect("a node knows itself").into_owned();
+    let mut node = node(id, 1, config());
+    node.handle(Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO);
+
+    let mut member = node.member(NodeId(id)).expect("a running node lists itself").into_owned();
     member.incarnation = incarnation(1, counter);
     member.state = state;
     member
