@@ -2,7 +2,7 @@
 
 use core::net::SocketAddr;
 
-use bruit_core::{Boot, Command, Config, Discovery, Node, NodeId, Notice, SyncWait, Time};
+use bruit_core::{Command, Config, Discovery, Node, NodeId, Notice, SyncWait, Time};
 use bruit_sim::network::BRIDGE;
 use bruit_sim::{Check, Cluster, Happening, Index, Join, Link, NetworkConfig, Op, Sim, Spawn, Violation};
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bruit_core::app::AppState;
-use bruit_core::wire::KeyIds;
+use bruit_core::KeyIds;
 use bruit_core::{Event, KeyId, Node, Outbox, Phase, Readiness, Time};
 
 use crate::base::trouble::Trouble;

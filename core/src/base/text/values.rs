@@ -53,7 +53,6 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 ///
 /// # Errors
 /// Fails on any other format, and on numbers beyond 64 bits.
-#[doc(hidden)]
 pub fn size(text: &str) -> Result<u64, String> {
     let (number, unit) = split_before(text.trim(), char::is_alphabetic);
     let factor = SIZE_UNITS.iter().find(|(name, _)| *name == unit).map(|(_, factor)| *factor);
@@ -66,7 +65,6 @@ pub fn size(text: &str) -> Result<u64, String> {
 
 /// Spells a choice like `example`, which is another choice of the same setting: as `two-words` or as
 /// `TwoWords`.
-#[doc(hidden)]
 #[must_use]
 pub fn choice(typed: &str, example: &str) -> String {
     let mut words = String::new();

@@ -142,7 +142,7 @@ macro_rules! handle_methods {
         pub fn rotate_keys(
             &self,
             retire: crate::disk::keyring::Retire,
-        ) -> Result<(bruit_core::KeyId, bruit_core::wire::KeyIds), crate::error::RotateError> {
+        ) -> Result<(bruit_core::KeyId, bruit_core::KeyIds), crate::error::RotateError> {
             self.shared.rotate_keys(retire)
         }
 

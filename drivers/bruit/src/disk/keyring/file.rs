@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use std::time::{Duration, SystemTime};
 
-use bruit_core::wire::KeyIds;
+use bruit_core::KeyIds;
 use bruit_core::{Key, KeyChange, KeyId, Keyring, KeyringError};
 use zeroize::Zeroizing;
 

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bruit_core::wire::KeyIds;
+use bruit_core::KeyIds;
 use bruit_core::{KeyChange, KeyId, Keyring};
 
 use super::{Shared, WakeUp, lock};
