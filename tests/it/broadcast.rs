@@ -2,6 +2,7 @@
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "each test matches only a few variants")]
 
+mod costs;
 mod experiments;
 #[cfg(any(clippy, not(debug_assertions)))]
 mod floods;

@@ -10,8 +10,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bruit_core::app::AppState;
 use bruit_core::KeyIds;
+use bruit_core::app::AppState;
 use bruit_core::{Event, KeyId, Node, Outbox, Phase, Readiness, Time};
 
 use crate::base::trouble::Trouble;

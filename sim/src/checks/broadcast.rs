@@ -1,6 +1,6 @@
 //! The broadcast checks: CB1 to CB4, CB6, and CB10 to CB12.
 //!
-//! CB5 is an experiment of the `bruit-sim` command, CB8 the report of [`costs`](super::costs), and CB9 a test
+//! CB5 is an experiment of the `bruit-sim` command, CB8 a report in `tests/it`, and CB9 a test
 //! that compares two runs.
 
 mod delivery;
@@ -31,7 +31,8 @@ const JOIN_TOLERANCE: Duration = Duration::from_millis(50);
 
 /// Returns whether only broadcasts use this message kind. Pings and anti-entropy messages do not count,
 /// because other features use them too.
-pub(super) const fn is_broadcast_traffic(kind: Kind) -> bool {
+#[must_use]
+pub const fn is_broadcast_traffic(kind: Kind) -> bool {
     matches!(
         kind,
         Kind::Publish | Kind::PublishAck | Kind::States | Kind::Request | Kind::Marker | Kind::Receipt

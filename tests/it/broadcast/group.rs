@@ -9,9 +9,9 @@ use bruit_core::{
     Answer, Broadcast, BroadcastConfig, Command, Config, MessageId, Node, NodeId, Notice, Rejected, Time,
 };
 use bruit_sim::checks::Checks;
-use bruit_sim::checks::costs::Costs;
 use bruit_sim::{Check, Cluster, Happening, Index, Process, Violation};
 
+use super::costs::Costs;
 use crate::support::{Checked, Lan, lan, millis, secs};
 
 /// Records the deliveries and losses at each member, across restarts. Clones share the records.

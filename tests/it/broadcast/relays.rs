@@ -171,7 +171,7 @@ fn broadcast_reaches_1000_members_within_40_ms() -> Checked {
     let node_config = config.clone();
     let mut lan = crate::support::Lan::with_checks(395, &config, move |_| node_config.clone(), checks)?;
     let deliveries = super::group::Deliveries::default();
-    let costs = bruit_sim::checks::costs::Costs::default();
+    let costs = super::costs::Costs::default();
     lan.sim.check(deliveries.clone());
     lan.sim.check(costs.clone());
 

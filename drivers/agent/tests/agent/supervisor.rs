@@ -156,7 +156,7 @@ fn lock_of_a_disconnected_client_is_kept_while_its_job_may_run() {
     let user = next.reply("locked")["user"].clone();
     assert!(closed.elapsed() >= LEASE, "the job had only {:?} to stop", closed.elapsed());
 
-    // A client of release 0.1.1 registers the process group of its job.
+    // On a system without a subreaper, the client registers the process group of its job.
     let mut sleep = std::process::Command::new("sleep");
     let job = KillOnDrop(
         std::os::unix::process::CommandExt::process_group(sleep.arg("60"), 0)

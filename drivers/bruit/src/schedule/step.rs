@@ -94,7 +94,7 @@ pub(super) fn requested_claim(old: &Record, request: RunRequest, now: Seconds) -
 }
 
 /// Returns the record that gives back the attempt of a gracefully stopped job, if that is allowed. It stays
-/// `Running`, so that the next holder retries without a delay, even in release 0.1.6.
+/// `Running`, so that the next holder retries without a delay.
 pub(super) fn after_stop(schedule: &Schedule, claim: &Record) -> Option<Record> {
     (schedule.attempts > 1 && claim.stops < STOPS_MAX).then(|| Record {
         attempt: claim.attempt - 1,

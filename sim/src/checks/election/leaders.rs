@@ -6,12 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::election::Leadership;
 use bruit_core::limits::LOCK_TOKENS;
 use bruit_core::locks::LockState;
-use bruit_core::wire::{LockOp, Locks, Message};
+use bruit_core::wire::{self, LockOp, Locks, Message};
 use bruit_core::{ElectionMode, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
-use crate::checks::costs::messages;
 use crate::checks::exemptions::Exemption;
 use crate::checks::world::voters_of;
 use crate::kernel::{Check, Happening, Violation};
@@ -43,7 +42,10 @@ pub(crate) const fn is_last_tiny_token(token: u64) -> bool {
 /// Returns whether a leader's datagram grants the last such token of its lease.
 fn grants_last_tiny_token(bytes: &[u8], lease: u64) -> bool {
     let is_last = |token| token / LOCK_TOKENS == lease / LOCK_TOKENS && is_last_tiny_token(token);
-    messages(bytes).into_iter().flatten().any(|message| {
+    let Ok(datagram) = wire::describe(bytes).and_then(|found| wire::open(bytes, found.header.cluster)) else {
+        return false;
+    };
+    datagram.messages.map_while(Result::ok).any(|message| {
         let Message::Locks(Locks::Lock(lock)) = message else { return false };
         lock.words.iter().any(|entry| entry.says == LockOp::Holds && is_last(entry.number))
     })

@@ -11,7 +11,7 @@
 //!
 //! The exit of a process does not stop the other processes to which it has passed the deadline of a lock. It
 //! therefore *withdraws* its note first, by emptying the file. Release 0.1.5 does not, so only a note with the plus
-//! sign counts. That release reads the sign as part of the number, and can thus use the note after a downgrade.
+//! sign counts.
 
 use std::path::Path;
 use std::time::Duration;

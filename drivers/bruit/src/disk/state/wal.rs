@@ -40,7 +40,7 @@ const CRC_BYTES: usize = 4;
 
 /// Returns the file that stands in for the slot while a WAL has its content, and so reveals a missing WAL.
 ///
-/// It is a state file of format 2. Release 0.1.3 refuses to start on it, instead of deleting the WAL.
+/// It is a state file of format 2.
 pub(super) fn marker(owner: NodeId) -> Vec<u8> {
     let mut file = state_file::encode(owner, SLOT, MAGIC);
     file[FORMAT_AT] = 2;

@@ -13,16 +13,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bruit_core::wire::{self, BroadcastMessage, Content, Kind, Message};
 use bruit_core::{Answer, MessageId, Notice, Time};
-
-use super::broadcast::is_broadcast_traffic;
-use crate::base::Index;
-use crate::kernel::{Check, Cluster, Happening, Violation};
-use crate::network::BRUIT_PORT;
-use crate::process::Process;
+use bruit_sim::checks::is_broadcast_traffic;
+use bruit_sim::{BRUIT_PORT, Check, Cluster, Happening, Index, Process, Violation};
 
 /// Measures the cost of broadcasts. Clones share their counters.
 #[derive(Clone, Debug, Default)]
-pub struct Costs(Arc<Mutex<Ledger>>);
+pub(super) struct Costs(Arc<Mutex<Ledger>>);
 
 #[derive(Debug, Default)]
 struct Ledger {
@@ -44,23 +40,23 @@ struct Ledger {
 
 /// The costs of the broadcasts of a run.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct CostReport {
+pub(super) struct CostReport {
     /// The number of broadcasts that nodes accepted.
-    pub broadcasts: u64,
+    pub(super) broadcasts: u64,
     /// The number of deliveries, excluding those at the member that sent the broadcast.
-    pub deliveries: u64,
+    pub(super) deliveries: u64,
     /// The payload bytes received per byte needed, minus one.
-    pub redundancy: f64,
+    pub(super) redundancy: f64,
     /// The maximum hop count of any delivery.
-    pub last_hop: u8,
+    pub(super) last_hop: u8,
     /// The average number of datagrams with broadcast traffic, per broadcast.
-    pub datagrams_per_broadcast: f64,
+    pub(super) datagrams_per_broadcast: f64,
     /// The average number of bytes in datagrams with broadcast traffic, per broadcast.
-    pub bytes_per_broadcast: f64,
+    pub(super) bytes_per_broadcast: f64,
     /// The payload bytes that arrived from another zone.
-    pub bytes_across_zones: u64,
+    pub(super) bytes_across_zones: u64,
     /// The time from submission to delivery: the median, the 99th percentile and the maximum.
-    pub delay: [Duration; 3],
+    pub(super) delay: [Duration; 3],
 }
 
 impl Costs {
@@ -69,19 +65,17 @@ impl Costs {
     }
 
     /// Returns the number of messages of this kind sent so far, and their total size in bytes.
-    #[must_use]
-    pub fn sent(&self, kind: Kind) -> (u64, u64) {
+    pub(super) fn sent(&self, kind: Kind) -> (u64, u64) {
         self.ledger().kinds.get(&kind).copied().unwrap_or_default()
     }
 
     /// Resets all counters.
-    pub fn clear(&self) {
+    pub(super) fn clear(&self) {
         *self.ledger() = Ledger::default();
     }
 
     /// Returns the costs so far.
-    #[must_use]
-    pub fn report(&self) -> CostReport {
+    pub(super) fn report(&self) -> CostReport {
         let ledger = self.ledger();
         let broadcasts = ledger.accepted.len() as u64;
         let per_broadcast = |count: u64| count as f64 / broadcasts.max(1) as f64;
@@ -152,7 +146,7 @@ impl Ledger {
     }
 }
 
-pub(super) fn messages(bytes: &[u8]) -> Option<impl Iterator<Item = Message<'_>>> {
+fn messages(bytes: &[u8]) -> Option<impl Iterator<Item = Message<'_>>> {
     let header = wire::describe(bytes).ok()?.header;
     let datagram = wire::open(bytes, header.cluster).ok()?;
     Some(datagram.messages.map_while(Result::ok))
