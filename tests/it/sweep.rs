@@ -89,7 +89,7 @@ fn every_fault_kind_has_an_effect() {
     let plans =
         [Generator::Wide, Generator::Generations, Generator::Topology, Generator::Store, Generator::Locks];
     for (seed, plans) in (0..200).flat_map(|seed| plans.map(|plans| (seed, plans))) {
-        let plan = plans.draw(seed);
+        let plan = plans.plan(seed);
         if !plan.kinds.iter().any(|kind| missing.contains(kind)) {
             continue;
         }
