@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use bruit::internal::journal::{replay, replay_or_list};
-use bruit::internal::state::Aside;
+use bruit::internal::state::Archive;
 use bruit::internal::{Journal, JournalError, StateDir};
 use bruit::settings::JournalSettings;
 use bruit_core::quorum::{Roster, RosterChange, Seat};
@@ -130,7 +130,7 @@ fn read_state_file(dir: &Path, slot: Slot, file: &[u8]) -> Option<Vec<u8>> {
     for path in [&current, &current.with_extension("of-0000000000000001.slot")] {
         fs::write(path, file).expect("the directory is writable");
     }
-    black_box(Aside::list(dir).expect("the directory is readable"));
+    black_box(Archive::list(dir).expect("the directory is readable"));
     black_box(StateDir::owner_name(dir));
     let restored = StateDir::open(dir, OWNER).expect("the directory is not in use").restore();
     Some(restored.map_err(|error| error.to_string()).ok()?.pop()?.1)
@@ -175,7 +175,7 @@ impl Sample {
         }
         let read = |slot: &Slot| Some((*slot, fs::read(state_dir.join(slot.file_name())).ok()?));
         let state_files: BTreeMap<_, _> = Slot::ALL.iter().filter_map(read).collect();
-        for slot in [Slot::Epoch, Slot::Roster, Slot::Life, Slot::Map, Slot::Kv] {
+        for slot in [Slot::Epoch, Slot::Roster, Slot::Generations, Slot::Map, Slot::Kv] {
             assert!(state_files.contains_key(&slot), "the script writes {slot:?}");
         }
         let segment = fs::read(journal_dir.join("journal-000001.bruit")).expect("it was written");

@@ -118,7 +118,7 @@ fn member_that_moves_to_a_seed_advertises_it() -> Checked {
     }
     sim.run_for(secs(30))?;
 
-    sim.apply(Op::Slip { node: Index(1) })?;
+    sim.apply(Op::Readdress { node: Index(1) })?;
     sim.run_for(secs(20))?;
     assert_eq!(node(&sim, 1).addr(), host(4));
     Ok(())
@@ -133,7 +133,7 @@ fn member_that_moves_to_a_seed_which_others_still_try_advertises_it() -> Checked
         }
         sim.run_for(secs(8))?;
 
-        sim.apply(Op::Slip { node: Index(1) })?;
+        sim.apply(Op::Readdress { node: Index(1) })?;
         sim.run_for(secs(20))?;
         assert_eq!(node(&sim, 1).addr(), host(4), "seed {seed}");
     }
@@ -147,7 +147,7 @@ fn former_address_is_a_silent_seed_again() -> Checked {
     sim.run_for(secs(2))?;
     assert_ne!(node(&sim, 0).sync_wait(node(&sim, 0).now()), Some(SyncWait::SilentSeed { seed: host(1) }));
 
-    sim.apply(Op::Slip { node: Index(0) })?;
+    sim.apply(Op::Readdress { node: Index(0) })?;
     sim.command(Index(0), Command::SetAddr(host(2)))?;
     sim.run_for(secs(30))?;
     assert!(!node(&sim, 0).readiness(node(&sim, 0).now()).is_ready());

@@ -1,12 +1,12 @@
 //! Partitions, pauses, and the recovery from both.
 
 use bruit_core::{Config, MemberState, NodeId};
-use bruit_sim::{CutId, Flap, Gray, InFlight, Index, Partition, Release, Violation};
+use bruit_sim::{Flap, Gray, InFlight, Index, Partition, PartitionId, Release, Violation};
 
 use crate::support::{Checked, Lan, all_views_match, indices, is_gone, lan, millis, secs, state};
 
 /// Partitions the first `left` members from the rest.
-fn split_at(lan: &mut Lan, left: u32) -> Result<CutId, Violation> {
+fn split_at(lan: &mut Lan, left: u32) -> Result<PartitionId, Violation> {
     lan.sim.partition(&Partition::Split { groups: vec![indices(0..left)] })
 }
 

@@ -218,7 +218,7 @@ impl fmt::Display for ConfigError {
                 slot.file_name()
             ),
             // `life.slot` names the cluster, so the other files cannot be verified without it.
-            Self::DamagedFile { slot: Slot::Life, damage } => write!(
+            Self::DamagedFile { slot: Slot::Generations, damage } => write!(
                 f,
                 "the state file life.slot is damaged ({damage}); move the whole state directory away to start without it"
             ),
@@ -354,11 +354,13 @@ pub enum Rejected {
     /// This node takes no part in elections because `election.mode` is `Off`.
     NoElection,
     /// With leases, a roster change may add or remove at most one voter.
-    VotersAtOnce,
+    #[serde(rename = "VotersAtOnce")]
+    SeveralVotersChanged,
     /// The previous change of voters is not committed yet. With leases, a majority of the voters must adopt
     /// this leader's roster, and then one lease duration must pass. If registers are in use, their replica
     /// set must also equal the voters. Retry shortly.
-    RosterUnsettled,
+    #[serde(rename = "RosterUnsettled")]
+    RosterUncommitted,
     /// Domains cannot be deactivated because the roster's rule is not
     /// [`Rule::ActiveDomains`](crate::quorum::Rule::ActiveDomains).
     DomainsUnused,
@@ -374,7 +376,8 @@ pub enum Rejected {
     /// voters is reachable. If that majority is permanently lost, use
     /// [`RosterChange::Force`](crate::quorum::RosterChange::Force).
     #[doc(alias = "unverified roster")]
-    RosterSleeps(Tally),
+    #[serde(rename = "RosterSleeps")]
+    RosterUnverified(Tally),
     /// The member has the roster of a different cluster or of an earlier [generation](crate::Generation). With
     /// leases, such a member cannot become a voter. The member will adopt the current roster within seconds.
     OtherRoster(NodeId),
@@ -628,10 +631,10 @@ impl Rejected {
                 write!(f, "too few voters are running to elect a leader after this change; start them first")
             }
             Self::NoElection => write!(f, "leader election is disabled on this member"),
-            Self::VotersAtOnce => {
+            Self::SeveralVotersChanged => {
                 write!(f, "a change may add or remove only one voter, to prevent split brain")
             }
-            Self::RosterUnsettled => {
+            Self::RosterUncommitted => {
                 write!(f, "the previous change of voters is not committed yet; retry in a few seconds")
             }
             Self::DomainsUnused => {
@@ -645,7 +648,7 @@ impl Rejected {
             ),
             Self::Oneself => write!(f, "the target must be a member other than this one"),
             Self::Unreachable(addr) => write!(f, "{addr} is not a valid destination address"),
-            Self::RosterSleeps(tally) => {
+            Self::RosterUnverified(tally) => {
                 write!(
                     f,
                     "{}; start the missing voters, and only if they are permanently lost, force a new roster",
@@ -721,8 +724,8 @@ debug_with_message! {
     Rejected:
     NotStarted Leaving Stopped Oversized InvalidTag TooMany NotJoined Busy Conflict OverQuota Incomplete
     ReservedTopic UnknownMember UnknownDomain Unlisted NoRoster RosterOutdated RosterFinal NotLeader
-    TooFewVoters NoElection VotersAtOnce RosterUnsettled DomainsUnused InactiveDomain ChangesQuorum
-    Oneself Unreachable RosterSleeps OtherRoster LastVoter GaveUpVote QueryTime NoQuery NoLeases
+    TooFewVoters NoElection SeveralVotersChanged RosterUncommitted DomainsUnused InactiveDomain ChangesQuorum
+    Oneself Unreachable RosterUnverified OtherRoster LastVoter GaveUpVote QueryTime NoQuery NoLeases
     LockTtl NotNew ShardsOpen NoShards ReservedName
     UnissuedToken RecoveryNeedsLeader RecoveryNotNeeded NothingToRecover RecoveryAmbiguous AwaitingVoters
     ShardsClosed CannotForward MissingLayer CannotVote VoterAlive LinkCongested

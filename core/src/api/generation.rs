@@ -98,7 +98,7 @@ impl fmt::Display for Generation {
     }
 }
 
-/// The contents of the [`Life`](crate::Slot::Life) slot. It records which cluster and member the other slots
+/// The contents of the [`Life`](crate::Slot::Generations) slot. It records which cluster and member the other slots
 /// belong to, and in which generations they were written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Generations {

@@ -34,7 +34,8 @@ pub enum Readiness {
     MetNobody,
     /// The initial KV sync is in progress ([`Keys::is_complete`](crate::kv::Keys::is_complete)). Stopping
     /// other members now could lose keys. [`Node::sync_wait`](crate::Node::sync_wait) tells what it waits for.
-    LacksKeys,
+    #[serde(rename = "LacksKeys")]
+    SyncingKv,
     /// The driver has not confirmed a write to this slot for ten seconds, although a setting requires a disk.
     /// See [`Notice::Unstored`](crate::Notice::Unstored). A voter with `election.durable` also reports this
     /// until the first write after its start is confirmed.
@@ -117,7 +118,7 @@ impl fmt::Display for Readiness {
                  names, and see the log",
             ),
             Self::BadLink => f.write_str("the other members hide this member, because its link is bad"),
-            Self::LacksKeys => f.write_str("initial KV sync in progress"),
+            Self::SyncingKv => f.write_str("initial KV sync in progress"),
             Self::LacksMaps => f.write_str("initial sync of the member maps in progress"),
             Self::Unstored(slot) => {
                 write!(f, "{} cannot be written to the state directory: see the log", slot.file_name())

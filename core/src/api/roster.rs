@@ -111,7 +111,7 @@ pub enum RosterChange {
     /// runs in `Lease` mode. After that, only the leader can change the roster. Each change may add or remove
     /// at most one voter. The next change of voters must wait until a majority has adopted the previous
     /// change and one lease duration has passed
-    /// ([`Rejected::RosterUnsettled`](crate::Rejected::RosterUnsettled)).
+    /// ([`Rejected::RosterUncommitted`](crate::Rejected::RosterUncommitted)).
     Replace(Roster),
     /// Replaces the roster without safety checks, to recover from the permanent loss of a majority of the
     /// voters.

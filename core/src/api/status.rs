@@ -94,7 +94,8 @@ pub enum Reason {
     NotRunning,
     /// The roster was loaded from disk, and is unverified until a majority of its voters is reachable. The
     /// tally counts the voters reached so far.
-    RosterSleeps(Tally),
+    #[serde(rename = "roster-sleeps")]
+    RosterUnverified(Tally),
 }
 
 /// A count of the voters that a node sees.
@@ -149,7 +150,7 @@ impl fmt::Display for Reason {
             Self::NotJoined => write!(f, "it has not reached another member yet"),
             Self::UnknownRoster => write!(f, "it has not fetched the cluster's roster yet"),
             Self::NotRunning => write!(f, "it is not running"),
-            Self::RosterSleeps(tally) => write!(f, "{}", VerificationProgress(tally)),
+            Self::RosterUnverified(tally) => write!(f, "{}", VerificationProgress(tally)),
         }
     }
 }
@@ -266,7 +267,7 @@ pub enum LockState {
 #[doc(alias("lock queue", "LockQueueEntry"))]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct LockLine {
+pub struct LockQueue {
     /// The name of the lock.
     pub name: String,
     /// The member that holds the lock or is waiting for it.

@@ -260,7 +260,8 @@ pub enum Slot {
     Ballot,
     /// The cluster and member that the other slots belong to, and the generations in which they were written.
     /// See [`Generations`](crate::Generations).
-    Life,
+    #[serde(rename = "Life")]
+    Generations,
     /// A full snapshot of the KV store.
     Kv,
     /// The KV keys that have changed since [`Slot::Kv`] was written, up to about 1 MiB.
@@ -299,7 +300,7 @@ impl Slot {
         Self::Roster,
         Self::Ballot,
         Self::Map,
-        Self::Life,
+        Self::Generations,
         Self::Kv,
         Self::KvRecent,
         Self::KvLatest,
@@ -322,7 +323,7 @@ impl Slot {
             Self::Roster => "roster.slot",
             Self::Ballot => "ballot.slot",
             Self::Map => "map.slot",
-            Self::Life => "life.slot",
+            Self::Generations => "life.slot",
             Self::Kv => "kv.slot",
             Self::KvRecent => "kv-recent.slot",
             Self::KvLatest => "kv-latest.slot",

@@ -130,7 +130,7 @@ impl Startup {
         !matches!(self.stage, Stage::Stopped | Stage::Synced)
     }
 
-    pub(crate) const fn lacks_keys(&self) -> bool {
+    pub(crate) const fn is_syncing(&self) -> bool {
         matches!(self.stage, Stage::Seeking | Stage::Keys { .. })
     }
 

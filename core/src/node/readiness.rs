@@ -111,7 +111,7 @@ impl Node {
     /// let mut node = Node::new(boot, Config::lan("docs"), Time::ZERO)?;
     /// assert_eq!(node.readiness(Time::ZERO), Readiness::NotStarted);
     /// node.handle(Event::Command(Command::Join { seeds: vec![] }), Time::ZERO);
-    /// assert_eq!(node.readiness(Time::ZERO), Readiness::LacksKeys); // initial KV sync in progress
+    /// assert_eq!(node.readiness(Time::ZERO), Readiness::SyncingKv); // initial KV sync in progress
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     #[doc(alias = "readiness probe")]

@@ -78,7 +78,7 @@ pub struct Response<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResponseBody<'a> {
     /// The response, at most `limits::QUERY_BYTES_MAX` bytes.
-    This(&'a [u8]),
+    Payload(&'a [u8]),
     /// The sender has no response to this query.
     Nothing,
     /// The requester acknowledges the receiver's response.
@@ -95,7 +95,7 @@ impl<'a> Body<'a> for Response<'a> {
 
         let content = match code {
             0 | 3 if body.remaining() > QUERY_BYTES_MAX => return Err(DecodeError::Invalid("response")),
-            0 => ResponseBody::This(body.rest()),
+            0 => ResponseBody::Payload(body.rest()),
             1 => ResponseBody::Nothing,
             2 => ResponseBody::Arrived,
             3 => ResponseBody::Failed(utf8(body.rest())?),
@@ -109,7 +109,7 @@ impl<'a> Body<'a> for Response<'a> {
         out.put_u64(self.seq);
 
         match self.says {
-            ResponseBody::This(bytes) => {
+            ResponseBody::Payload(bytes) => {
                 out.put_u8(0);
                 out.put(bytes);
             }
@@ -125,7 +125,7 @@ impl<'a> Body<'a> for Response<'a> {
     fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { epoch, seq, says: content } = self;
         match content {
-            ResponseBody::This(bytes) => write!(f, "{name} {epoch}:{seq} ({} bytes)", bytes.len()),
+            ResponseBody::Payload(bytes) => write!(f, "{name} {epoch}:{seq} ({} bytes)", bytes.len()),
             ResponseBody::Nothing => write!(f, "{name} {epoch}:{seq} (nothing)"),
             ResponseBody::Arrived => write!(f, "{name} {epoch}:{seq} (arrived)"),
             ResponseBody::Failed(reason) => write!(f, "{name} {epoch}:{seq} (failed: {reason:?})"),

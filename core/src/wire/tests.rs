@@ -231,7 +231,7 @@ fn check_broadcast(golden: &mut GoldenChecker) {
 fn check_queries(golden: &mut GoldenChecker) {
     const QUERY: &str = "0200000000000000 0300000000000000";
     let response = |body| Response { epoch: 2, seq: 3, says: body };
-    golden.check(response(ResponseBody::This(b"hi")), "response 2:3 (2 bytes)", &format!("44 1300 {QUERY} 00 6869"));
+    golden.check(response(ResponseBody::Payload(b"hi")), "response 2:3 (2 bytes)", &format!("44 1300 {QUERY} 00 6869"));
     golden.check(response(ResponseBody::Nothing), "response 2:3 (nothing)", &format!("44 1100 {QUERY} 01"));
     golden.check(response(ResponseBody::Arrived), "response 2:3 (arrived)", &format!("44 1100 {QUERY} 02"));
     golden.check(response(ResponseBody::Failed("é")), "response 2:3 (failed: \"é\")", &format!("44 1300 {QUERY} 03 c3a9"));

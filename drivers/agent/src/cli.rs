@@ -163,7 +163,7 @@ pub(crate) enum CliCommand {
     /// To restore the state of a different cluster, start an agent with the same state directory, and pass
     /// that cluster's name to `bruit agent --cluster`.
     #[command(name = "archived")]
-    Aside {
+    Archived {
         /// The state directory. It may be in use by a running agent.
         #[arg(long, value_name = "DIR")]
         state: PathBuf,

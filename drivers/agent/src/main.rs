@@ -48,7 +48,7 @@ use client::run::run as run_client;
 use config::{ArgsError, ResolvedOptions};
 #[cfg(unix)]
 use member::agent;
-use offline::{aside, install, keygen, tools};
+use offline::{archived, install, keygen, tools};
 #[cfg(not(unix))]
 use unsupported::{agent, client::run as run_client};
 
@@ -111,9 +111,9 @@ fn run(cli: Cli, options: &ResolvedOptions) -> Result<(), Failure> {
             });
             Ok(())
         }
-        CliCommand::Aside { state, registers: Some(tag), .. } => aside::export_registers(&state, &tag),
-        CliCommand::Aside { state, cluster, key, registers: None } => {
-            aside::aside(&state, cluster.as_deref(), key.as_deref(), json)
+        CliCommand::Archived { state, registers: Some(tag), .. } => archived::export_registers(&state, &tag),
+        CliCommand::Archived { state, cluster, key, registers: None } => {
+            archived::aside(&state, cluster.as_deref(), key.as_deref(), json)
         }
     }
 }

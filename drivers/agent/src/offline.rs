@@ -1,6 +1,6 @@
 //! Commands that work without a running agent.
 
-pub(crate) mod aside;
+pub(crate) mod archived;
 #[cfg(unix)]
 pub(crate) mod check;
 pub(crate) mod install;

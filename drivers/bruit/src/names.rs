@@ -33,7 +33,7 @@ pub mod settings {
 pub mod membership {
     pub use crate::discovery::sources::Source;
     pub use crate::driver::live::LiveView;
-    pub use crate::handle::methods::LeftForGood;
+    pub use crate::handle::methods::LeftPermanently;
     pub use crate::subscriptions::view::View;
     #[doc(inline)]
     pub use bruit_core::{
@@ -74,7 +74,7 @@ pub mod coordination {
     #[doc(inline)]
     pub use bruit_core::election::Leadership;
     #[doc(inline)]
-    pub use bruit_core::locks::{LockLine, LockState};
+    pub use bruit_core::locks::{LockQueue, LockState};
     #[doc(inline)]
     pub use bruit_core::quorum::{
         NodeStatus, QuorumState, Reason, Roster, RosterChange, RosterVersion, Rule, Seat,

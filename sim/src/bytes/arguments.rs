@@ -134,7 +134,7 @@ impl Arguments<'_> {
     pub(super) fn reply(&mut self) -> Reply {
         match self.0.byte() % 3 {
             0 => Reply::Nothing,
-            1 => Reply::This(self.text().into_bytes()),
+            1 => Reply::Payload(self.text().into_bytes()),
             _ => Reply::Failed(self.text()),
         }
     }

@@ -82,7 +82,7 @@ impl<'a> Choices<'a> {
     /// UTF-8 in its text becomes replacement characters.
     pub(super) fn reply(&mut self, max: usize) -> Reply {
         match self.byte() {
-            0..200 => Reply::This(self.bytes(max).to_vec()),
+            0..200 => Reply::Payload(self.bytes(max).to_vec()),
             200..230 => Reply::Failed(String::from_utf8_lossy(self.bytes(max)).into_owned()),
             230.. => Reply::Nothing,
         }

@@ -69,7 +69,7 @@ fn roster(choices: &mut Choices<'_>) -> Roster {
 /// chosen from a small set.
 fn roster_extension(version: u32, choices: &mut Choices<'_>) -> HeldRoster {
     let origin = u64::from(choices.byte() % 4) << 61 | u64::from(choices.byte() % 2) << 16;
-    HeldRoster { life: origin | u64::from(choices.byte() % 3), version, since: choices.byte().into() }
+    HeldRoster { generation: origin | u64::from(choices.byte() % 3), version, since: choices.byte().into() }
 }
 
 impl Harness {

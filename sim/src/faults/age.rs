@@ -83,7 +83,7 @@ const fn broadcast(node: Index, count: u32) -> Op {
 
 fn isolation(node: Index, lasts: Duration) -> Op {
     let cut = Partition::Isolate { nodes: vec![node] };
-    Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None }
+    Op::Partition { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None }
 }
 
 /// Returns the time for three healing rounds with their jitter, and for the refutations (rule B8).

@@ -110,7 +110,7 @@ fn crash_at_a_write_keeps_exactly_the_earlier_writes() -> Result<(), Violation> 
 fn partition_of_a_leader_fault_is_not_taken_for_a_planned_one() -> Result<(), Violation> {
     let isolate = Op::Leader { fault: LeaderFault::Isolate, lasts: Duration::from_micros(1) };
     let cut = Partition::Split { groups: vec![vec![Index(0)]] };
-    let split = Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: None, gray: None };
+    let split = Op::Partition { cut, in_flight: InFlight::Drop, flap: None, lasts: None, gray: None };
     let acts = [(1, isolate), (2, split)].map(|(seconds, op)| Act { at: Duration::from_secs(seconds), op });
     let plan = Plan { nodes: 3, kinds: vec![Kind::Split], acts: acts.to_vec(), ..Plan::draw(1) };
 

@@ -63,7 +63,7 @@ impl Click {
         match self {
             Self::Crash(node) => Op::Crash { node: *node },
             Self::Start(node) => Op::Restart { node: *node, memory: Memory::Disk },
-            Self::Cut(group) => Op::Cut {
+            Self::Cut(group) => Op::Partition {
                 cut: Partition::Split { groups: vec![group.clone()] },
                 in_flight: InFlight::Drop,
                 flap: None,

@@ -6,12 +6,12 @@ use crate::base::Index;
 use crate::checks::timeline::Line;
 use crate::faults::Act;
 use crate::kernel::{Happening, Op};
-use crate::network::{CutId, Partition};
+use crate::network::{Partition, PartitionId};
 
 /// The trace event by which a fault shows that it has had an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Effect {
-    Healed(CutId),
+    Healed(PartitionId),
     Crashed(Index),
     Restarted(Index),
     Paused(Index),
@@ -43,7 +43,7 @@ impl IdleFaults {
     pub(super) fn new(steps: &[Act]) -> Self {
         let expect = |step: &Act| {
             let (effect, reason) = match step.op {
-                Op::Cut { ref cut, .. } => (None, flaw_of(cut)?),
+                Op::Partition { ref cut, .. } => (None, flaw_of(cut)?),
                 Op::WallClock { .. } => (None, "the members of a scenario do not read the wall clock"),
                 Op::Heal { cut } => (Some(Effect::Healed(cut)), "no such partition is active"),
                 Op::Crash { node } => (Some(Effect::Crashed(node)), "the process has already crashed"),

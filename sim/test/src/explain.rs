@@ -312,11 +312,12 @@ impl Record {
 /// Decides for which failures a trace event is worth including in the explanation.
 fn relevance(event: &Happening<'_>) -> Relevance {
     let Happening::Notice { notice, .. } = event else { return Relevance::Always };
-    let concerns_voters = matches!(notice, Notice::Standing { .. } | Notice::Roster { overruled: false, .. })
-        || matches!(
-            notice,
-            Notice::Leadership(Leadership::Following { .. } | Leadership::Vacant | Leadership::NoQuorum)
-        );
+    let concerns_voters =
+        matches!(notice, Notice::QuorumState { .. } | Notice::Roster { overruled: false, .. })
+            || matches!(
+                notice,
+                Notice::Leadership(Leadership::Following { .. } | Leadership::Vacant | Leadership::NoQuorum)
+            );
     if concerns_voters { Relevance::IfQuorumOrElection } else { Relevance::Always }
 }
 

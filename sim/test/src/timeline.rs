@@ -258,7 +258,7 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
         Notice::Leadership(Leadership::Leading { token }) => Some(format!("leads, with token {token}")),
         Notice::Leadership(Leadership::Following { leader, .. }) => Some(format!("follows {leader}")),
         Notice::Leadership(leadership) => Some(format!("reports: {leadership}")),
-        Notice::Standing { standing, reason } => Some(format!("has quorum state {standing}: {reason}")),
+        Notice::QuorumState { standing, reason } => Some(format!("has quorum state {standing}: {reason}")),
         Notice::NodeStatus { id, status } => {
             (detail >= Detail::Notices).then(|| format!("counts roster member {id} as {status}"))
         }

@@ -21,7 +21,7 @@ fn id(index: u32) -> NodeId {
 fn change(lan: &mut Lan, by: u32, change: &RosterChange) -> Result<Result<Answer, Rejected>, Violation> {
     loop {
         let answer = lan.command(by, Command::ChangeRoster(change.clone()))?;
-        if answer != Err(Rejected::RosterUnsettled) {
+        if answer != Err(Rejected::RosterUncommitted) {
             return Ok(answer);
         }
         lan.sim.run_for(millis(500))?;

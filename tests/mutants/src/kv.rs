@@ -10,7 +10,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-member-without-the-keys-is-ready",
         checks: &["CK5"],
-        patches: &[("core/src/node/subsystems/readiness.rs", "Readiness::LacksKeys", "Readiness::Ready")],
+        patches: &[("core/src/node/subsystems/readiness.rs", "Readiness::SyncingKv", "Readiness::Ready")],
         by: By::StoreSweep,
     },
     Mutant {

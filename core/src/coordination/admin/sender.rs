@@ -196,7 +196,7 @@ impl Services<'_> {
             Rejected::UnknownMember(id) if procedure.request.op == AdminOp::AddVoter(*id) => {
                 Some(format!("{} has not joined yet", explainer.name_of(*id)))
             }
-            Rejected::RosterSleeps(_) => missing_majority(),
+            Rejected::RosterUnverified(_) => missing_majority(),
             Rejected::NotLeader | Rejected::RecoveryNeedsLeader if self.known_leader(cx).is_none() => {
                 let lacks_majority =
                     explainer.missing_votes().is_some() || self.quorum_view().is_unverified();

@@ -342,13 +342,13 @@ fn leader_keeps_its_lease_while_changing_one_voter_at_a_time() {
     let leader = lan.leader();
     let change = |ids: core::ops::RangeInclusive<u64>| Command::ChangeRoster(voters(ids));
     assert_eq!(lan.refused(1, change(2..=4)), Rejected::NotLeader);
-    assert_eq!(lan.refused(4, change(3..=4)), Rejected::VotersAtOnce);
-    assert_eq!(lan.refused(4, change(2..=4)), Rejected::RosterUnsettled, "a new leader republishes first");
+    assert_eq!(lan.refused(4, change(3..=4)), Rejected::SeveralVotersChanged);
+    assert_eq!(lan.refused(4, change(2..=4)), Rejected::RosterUncommitted, "a new leader republishes first");
 
     lan.run(6_000);
     lan.command(4, change(2..=4));
     lan.run(1_000);
-    assert_eq!(lan.refused(4, change(3..=4)), Rejected::RosterUnsettled);
+    assert_eq!(lan.refused(4, change(3..=4)), Rejected::RosterUncommitted);
 
     lan.run(6_000);
     lan.command(4, change(3..=4));

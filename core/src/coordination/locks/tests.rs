@@ -13,7 +13,7 @@ use std::vec::Vec;
 
 use super::counters::Reservation;
 use super::table::{Availability, LockTable, Requester};
-use super::{LockLine, LockState};
+use super::{LockQueue, LockState};
 use crate::api::action::Notice;
 use crate::api::command::Command;
 use crate::api::config::{Config, ElectionMode};
@@ -443,7 +443,7 @@ fn any_member_can_page_through_lock_list() {
 
     let other = if lan.lease_owner() == 1 { 2 } else { 1 };
     for requester in [other, lan.lease_owner()] {
-        let mut all = Vec::<LockLine>::new();
+        let mut all = Vec::<LockQueue>::new();
         let mut cursor = (std::string::String::new(), 0);
         loop {
             lan.notices.clear();

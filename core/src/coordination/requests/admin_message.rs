@@ -23,8 +23,8 @@ const PLAIN_REASONS: [Rejected; 15] = [
     Rejected::RosterOutdated,
     Rejected::RosterFinal,
     Rejected::TooFewVoters,
-    Rejected::VotersAtOnce,
-    Rejected::RosterUnsettled,
+    Rejected::SeveralVotersChanged,
+    Rejected::RosterUncommitted,
     Rejected::AwaitingVoters,
     Rejected::LastVoter,
     Rejected::NoLeases,
@@ -197,7 +197,7 @@ fn read_result(reader: &mut Reader<'_>) -> Result<Result<AdminResponse, AdminErr
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other reasons carry no value, or have no code")]
 fn reason_code(reason: &Rejected) -> Option<(u8, u64)> {
     let value = match reason {
-        Rejected::RosterSleeps(tally) => u64::from(tally.up) << 32 | u64::from(tally.voters),
+        Rejected::RosterUnverified(tally) => u64::from(tally.up) << 32 | u64::from(tally.voters),
         Rejected::UnknownMember(id)
         | Rejected::ChangesQuorum(id)
         | Rejected::OtherRoster(id)
@@ -213,7 +213,7 @@ fn reason_of(code: u8, value: u64) -> Option<Rejected> {
     if code == UNVERIFIED_ROSTER {
         let up = u32::try_from(value >> 32).ok()?;
         let voters = u32::try_from(value & u64::from(u32::MAX)).ok()?;
-        return Some(Rejected::RosterSleeps(Tally { up, voters }));
+        return Some(Rejected::RosterUnverified(Tally { up, voters }));
     }
 
     match code.checked_sub(FIRST_MEMBER_REASON) {
@@ -378,7 +378,7 @@ mod tests {
             AdminResponse::SafeToStop { warnings: vec!["one".into(), "two".into()] },
         ];
         let reasons = PLAIN_REASONS.into_iter().chain(MEMBER_REASONS.map(|reason| reason(ID)));
-        let reasons = reasons.chain([Rejected::RosterSleeps(Tally { up: 1, voters: 3 })]);
+        let reasons = reasons.chain([Rejected::RosterUnverified(Tally { up: 1, voters: 3 })]);
         let errors =
             reasons.map(AdminError::from).chain([AdminError::Unavailable("no".into()), AdminError::Unknown]);
 

@@ -324,7 +324,7 @@ fn member_that_expects_peers_is_not_ready_while_alone() {
     lan.run(9_900);
     assert_eq!(readiness(&lan), Readiness::MetNobody);
     lan.run(200);
-    assert_eq!(readiness(&lan), Readiness::LacksKeys, "peers may still make contact");
+    assert_eq!(readiness(&lan), Readiness::SyncingKv, "peers may still make contact");
     lan.run(10_000);
     assert_eq!(readiness(&lan), Readiness::Ready);
     lan.command(1, default());

@@ -297,7 +297,7 @@ fn forge(lan: &mut Lan, (from, to, source): (u64, u64, u64), response: Response<
 fn invalid_responses_are_counted_instead_of_delivered() {
     let mut lan = lan(3);
     let MessageId { epoch, seq, .. } = start_query(&mut lan, 1, Query::new("load", ""));
-    let response = |seq| Response { epoch, seq, says: ResponseBody::This(b"x") };
+    let response = |seq| Response { epoch, seq, says: ResponseBody::Payload(b"x") };
 
     forge(&mut lan, (2, 1, 9), response(seq));
     assert_eq!((responses(&lan, 1).len(), stats(&lan, 1)["ignored_unknown_sender"]), (0, 1));

@@ -148,7 +148,7 @@ impl World {
 
         let refusal_end = self.startup.refusal.map_or(self.now, |(_, at)| at + secs(30));
         self.run(refusal_end.since(self.now).max(secs(12)), config);
-        assert!(!self.startup.lacks_keys(), "{self:?}");
+        assert!(!self.startup.is_syncing(), "{self:?}");
 
         self.run(secs(10), config);
         assert_eq!((self.startup.stage(), self.startup.next_wake()), (Stage::Synced, None));
@@ -201,7 +201,7 @@ fn transfer_has_its_full_time_after_the_withholding_ends() {
     for input in [Input::Refusal, Input::Wait(22)].into_iter().chain(withholding).chain([Input::Wait(9)]) {
         world.apply(input, &config());
     }
-    assert!(world.startup.lacks_keys());
+    assert!(world.startup.is_syncing());
 }
 
 #[test]

@@ -216,7 +216,7 @@ fn suspected_quorum_loss_is_confirmed_after_the_timeout() {
     assert_eq!(lan.quorum_states(), [Up, Up]);
 
     let notified = lan.notices_of(1, |notice| {
-        if let Notice::Standing { standing, .. } = notice { Some(*standing) } else { None }
+        if let Notice::QuorumState { standing, .. } = notice { Some(*standing) } else { None }
     });
     assert_eq!(notified, [Up, SuspectNotInQuorum, NotInQuorum, Up], "once per change");
 }

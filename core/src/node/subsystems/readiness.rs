@@ -60,7 +60,7 @@ impl Subsystems {
         }
         match self.upper.get().startup.stage() {
             Stage::Seeking => Readiness::MetNobody,
-            Stage::Keys { .. } => Readiness::LacksKeys,
+            Stage::Keys { .. } => Readiness::SyncingKv,
             Stage::Maps => Readiness::LacksMaps,
             Stage::Stopped | Stage::Synced => self.voter_readiness(config, last_event, now),
         }

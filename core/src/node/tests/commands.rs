@@ -110,7 +110,7 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::SetKeyring("unsealed".parse().expect("a key file")),
         Command::Kv(writes()),
         Command::Query(query()),
-        Command::Respond { query: open_query, response: Reply::This(payload()) },
+        Command::Respond { query: open_query, response: Reply::Payload(payload()) },
         Command::ExpectMembers { within: time },
         Command::Lock(name()),
         Command::Unlock(name()),

@@ -28,7 +28,7 @@ pub(crate) fn explain_rejection(node: &Node, rejected: &Rejected) -> String {
         Rejected::ChangesQuorum(id) => {
             format!("changing the vote of {} would change the quorum size; use `bruit roster set`", name(id))
         }
-        Rejected::RosterSleeps(tally) => {
+        Rejected::RosterUnverified(tally) => {
             let missing = missing_voters(node).join(", ");
             format!(
                 "the roster loaded from disk is still unverified: {} of {} voters are back; missing: \
@@ -69,7 +69,7 @@ pub(crate) fn explain_roster_rejection(
                 absent.join(", ")
             )
         }
-        (Rejected::VotersAtOnce, Some(roster)) => {
+        (Rejected::SeveralVotersChanged, Some(roster)) => {
             let ids = |roster: &Roster| voters(roster).map(|(id, _)| *id).collect::<BTreeSet<_>>();
             let before = node.quorum().roster().map(ids).unwrap_or_default();
             let mut changed: Vec<_> = before
@@ -83,7 +83,7 @@ pub(crate) fn explain_roster_rejection(
                 changed.join(", ")
             )
         }
-        (Rejected::RosterSleeps(_) | Rejected::OtherRoster(_) | Rejected::ChangesQuorum(_), _) => {
+        (Rejected::RosterUnverified(_) | Rejected::OtherRoster(_) | Rejected::ChangesQuorum(_), _) => {
             explain_rejection(node, rejected)
         }
         _ => return None,

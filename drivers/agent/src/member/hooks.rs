@@ -167,7 +167,7 @@ impl Hooks {
                 hooks.report_failure("--on-query", &format!("{name}={command}"), &error.to_string());
             }
             // Ignore the error that occurs if the query has already timed out.
-            let _ = hooks.bruit.respond(id, answer.map_or_else(|error| failed(error.reason), Reply::This));
+            let _ = hooks.bruit.respond(id, answer.map_or_else(|error| failed(error.reason), Reply::Payload));
         };
 
         if let Err(error) = thread::Builder::new().name("bruit-query".to_owned()).spawn(run) {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bruit::DriverNotice;
-use bruit::coordination::{Leadership, LockLine};
+use bruit::coordination::{Leadership, LockQueue};
 use bruit::core::{Command, Notice};
 
 use crate::base::duration::millis;
@@ -20,7 +20,7 @@ const PAGE_ATTEMPTS: u32 = 6;
 impl RequestHandler {
     /// Lists the holders and waiters of all locks whose names have this prefix.
     pub(crate) fn locks(&self, prefix: &str) -> Result<Reply, Refusal> {
-        let mut lines = Vec::<LockLine>::new();
+        let mut lines = Vec::<LockQueue>::new();
         let mut from = prefix.to_owned();
         let mut skip = 0;
         loop {
@@ -38,7 +38,7 @@ impl RequestHandler {
             skip = u32::try_from(seen).unwrap_or(u32::MAX);
         }
 
-        let view = |entry: LockLine| LockView {
+        let view = |entry: LockQueue| LockView {
             lock: entry.name,
             id: entry.member.to_string(),
             name: self.name_of(entry.member),
@@ -49,7 +49,7 @@ impl RequestHandler {
     }
 
     /// Requests one page of the list from the leader, and retries after a timeout.
-    fn fetch_lock_page(&self, from: &str, skip: u32) -> Result<Vec<LockLine>, Refusal> {
+    fn fetch_lock_page(&self, from: &str, skip: u32) -> Result<Vec<LockQueue>, Refusal> {
         let is_list = |notice: &DriverNotice| matches!(notice.node(), Some(Notice::LockList { .. }));
         let mut notices = self.hub.subscribe(is_list);
 

@@ -170,11 +170,11 @@ fn advice(notice: &Notice<'_>, context: &LogContext<impl Fn(NodeId) -> MemberDet
         }
         Notice::AdmissionAsked { .. } => "; the agent admits it automatically".to_owned(),
         Notice::KvReturned { .. } => " (`bruit kv delete KEY`)".to_owned(),
-        Notice::RosterSleeps { .. } => {
+        Notice::RosterUnverified { .. } => {
             "; start the missing voters, and only if they are permanently lost, run `bruit recover`"
                 .to_owned()
         }
-        Notice::LeftAside { .. } => "; `bruit archived --state DIR` lists the archived state".to_owned(),
+        Notice::Archived { .. } => "; `bruit archived --state DIR` lists the archived state".to_owned(),
         Notice::RegisterState(RegisterState::NeedsRecovery(_)) => {
             "; `bruit register status` lists the copies and the remedy".to_owned()
         }
@@ -285,7 +285,7 @@ fn quorum_fields(
     context: &LogContext<impl Fn(NodeId) -> MemberDetails>,
 ) -> Option<Value> {
     Some(match notice {
-        Notice::Standing { standing, reason } => {
+        Notice::QuorumState { standing, reason } => {
             json!({ "standing": standing, "reason": reason.to_string() })
         }
         Notice::Leadership(Leadership::Leading { token }) => {
@@ -310,15 +310,15 @@ fn quorum_fields(
         Notice::Roster { version, overruled } => {
             json!({ "version": version.to_string(), "overruled": overruled })
         }
-        Notice::RosterSleeps { tally, missing } => {
+        Notice::RosterUnverified { tally, missing } => {
             json!({ "up": tally.up, "voters": tally.voters, "missing": missing })
         }
-        Notice::LeftAside { life, version, keys, to, .. } => {
-            json!({ "life": life.to_string(), "version": version.to_string(), "keys": keys, "to": to.to_string() })
+        Notice::Archived { generation, version, keys, to, .. } => {
+            json!({ "life": generation.to_string(), "version": version.to_string(), "keys": keys, "to": to.to_string() })
         }
         Notice::LeaveEndsQuorum { tally } => json!({ "up": tally.up, "voters": tally.voters }),
-        Notice::LivesMet { id, life, version } => {
-            json!({ "id": id.to_string(), "life": life.to_string(), "version": version.to_string() })
+        Notice::ClustersMerging { id, generation, version } => {
+            json!({ "id": id.to_string(), "life": generation.to_string(), "version": version.to_string() })
         }
         _ => return None,
     })

@@ -54,7 +54,7 @@ impl RequestHandler {
             let member = self.name_of(response.from);
             let id = response.from.to_string();
             match &response.reply {
-                core::Reply::This(_) => end.answered += 1,
+                core::Reply::Payload(_) => end.answered += 1,
                 core::Reply::Nothing => end.without.push(label(&member, &id)),
                 core::Reply::Failed(_) => end.failed.push(label(&member, &id)),
             }

@@ -2,7 +2,7 @@
 
 use bruit::core::quorum::Reason;
 use bruit::core::{Node, Rejected};
-use bruit::membership::LeftForGood;
+use bruit::membership::LeftPermanently;
 
 use crate::base::label::node_label;
 use crate::base::voters::is_voter;
@@ -28,16 +28,16 @@ pub(crate) fn still_voter_message(node: &Node) -> Option<String> {
 }
 
 /// Returns the message that states whether a permanent leave has removed this member from the voters.
-pub(crate) fn describe_removal(node: &Node, left: LeftForGood) -> String {
+pub(crate) fn describe_removal(node: &Node, left: LeftPermanently) -> String {
     let name = node_label(node, node.id());
     match left {
-        LeftForGood { votes: false, .. } => format!("{name} is no longer a voter"),
+        LeftPermanently { votes: false, .. } => format!("{name} is no longer a voter"),
         _ if other_voters(node) == 0 => format!("{name} is still a voter, because it is the only one"),
-        LeftForGood { acknowledged: false, .. } => format!(
+        LeftPermanently { acknowledged: false, .. } => format!(
             "{name} is still a voter, and its request to be removed may not have reached any member: if \
              `bruit status` on another member keeps listing it, run `bruit roster remove {name}`"
         ),
-        LeftForGood { .. } => format!(
+        LeftPermanently { .. } => format!(
             "{name} is still a voter: the leader did not remove its vote in time, but will as soon as it \
              can; check with `bruit status` on another member"
         ),

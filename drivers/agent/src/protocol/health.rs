@@ -48,7 +48,7 @@ impl HealthView {
                 "none of the expected members or named voters has been reached: check --join and --voters, and \
                  see the agent's log".to_owned()
             }
-            lacks_keys @ Readiness::LacksKeys => format!("{lacks_keys}: {}", sync_cause(node, now)),
+            syncing @ Readiness::SyncingKv => format!("{syncing}: {}", sync_cause(node, now)),
             other => other.to_string(),
         };
         Self { healthy: false, reason }

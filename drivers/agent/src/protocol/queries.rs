@@ -26,7 +26,7 @@ pub(crate) struct ReplyView {
 impl ReplyView {
     pub(crate) fn of(reply: &core::Reply) -> Self {
         match reply {
-            core::Reply::This(bytes) => Self { answer: Some(Bytes::of(bytes)), failed: None },
+            core::Reply::Payload(bytes) => Self { answer: Some(Bytes::of(bytes)), failed: None },
             core::Reply::Nothing => Self::default(),
             core::Reply::Failed(reason) => Self { answer: None, failed: Some(reason.clone()) },
         }

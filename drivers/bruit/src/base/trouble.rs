@@ -112,9 +112,9 @@ pub enum Trouble {
     /// The state directory belongs to another cluster, so its roster and member map were archived.
     ///
     /// The archived state is restored when the member starts in the other cluster again. See
-    /// [`Aside`](crate::disk::state::Aside).
+    /// [`Archive`](crate::disk::state::Archive).
     #[doc(alias = "archived")]
-    LeftAside {
+    Archived {
         /// The cluster that the archived state belongs to.
         former: String,
         /// This member's cluster.
@@ -279,7 +279,7 @@ impl fmt::Display for Trouble {
                     path.display()
                 )
             }
-            Self::LeftAside { former, cluster, roster, keys } => {
+            Self::Archived { former, cluster, roster, keys } => {
                 let map = if *keys == 1 { "1 key".to_owned() } else { format!("{keys} keys") };
                 let contents = match (roster, keys) {
                     (true, 0) => "the roster".to_owned(),
@@ -323,7 +323,7 @@ mod tests {
         let message = |roster, keys| {
             let former = "staging".to_owned();
             let cluster = "prod".to_owned();
-            Trouble::LeftAside { former, cluster, roster, keys }.to_string()
+            Trouble::Archived { former, cluster, roster, keys }.to_string()
         };
         let advice = "of cluster staging, because this member is in cluster prod; --cluster staging restores";
         assert_eq!(message(true, 12), format!("archived the roster and 12 keys {advice} them"));

@@ -26,8 +26,8 @@ use locks::{HeldLocks, NoteStatus};
 use register_repair::Repair;
 
 mod app_files;
+mod archive;
 mod archive_names;
-mod aside;
 mod damaged;
 mod file;
 mod file_system;
@@ -40,8 +40,8 @@ mod register_writer;
 mod rewrite;
 mod wal;
 
+pub use archive::Archive;
 pub(crate) use archive_names::REGISTER_SLOTS;
-pub use aside::Aside;
 pub(crate) use file::{SpaceBudget, check_space};
 pub(crate) use owner::Restored;
 pub(crate) use predecessor::Predecessor;
@@ -116,7 +116,7 @@ pub enum StateError {
     /// The directory contains a journal.
     HoldsJournal(PathBuf),
     /// The directory belongs to another cluster, and that cluster's state could not be archived.
-    NotLeftAside {
+    NotArchived {
         /// The cluster that the directory belongs to.
         former: String,
         /// The failed operation.
@@ -177,7 +177,7 @@ impl fmt::Display for StateError {
                  away",
                 dir.display()
             ),
-            Self::NotLeftAside { former, source } => {
+            Self::NotArchived { former, source } => {
                 let advice = if source.is_full_disk() { "free some disk space" } else { "make it writable" };
                 write!(
                     f,

@@ -35,7 +35,7 @@ pub(crate) struct Unwritten(Arc<Mutex<Failures>>);
 struct Failures {
     slots: BTreeSet<Slot>,
     /// The threads for which the whole directory has failed: another process has locked it, or deleted files
-    /// cannot be rewritten. This is reported as a failed write of [`Slot::Life`].
+    /// cannot be rewritten. This is reported as a failed write of [`Slot::Generations`].
     directory: BTreeSet<Lane>,
 }
 
@@ -46,7 +46,7 @@ impl Unwritten {
 
     pub(crate) fn slots(&self) -> BTreeSet<Slot> {
         let failures = self.lock();
-        failures.slots.iter().copied().chain(failures.directory.first().map(|_| Slot::Life)).collect()
+        failures.slots.iter().copied().chain(failures.directory.first().map(|_| Slot::Generations)).collect()
     }
 }
 
@@ -168,7 +168,7 @@ impl Writer {
             self.queues.request_file_check();
         }
         if result.is_err() && is_new {
-            self.report(Slot::Life, INTERNAL_SERIAL, result);
+            self.report(Slot::Generations, INTERNAL_SERIAL, result);
         }
     }
 

@@ -260,7 +260,7 @@ mod tests {
         let mut started = other_cluster.start(None).expect("starts");
         let notice = started.notices.try_recv();
         assert!(
-            matches!(notice, Some(DriverNotice::Trouble(Trouble::LeftAside { keys: 21, .. }))),
+            matches!(notice, Some(DriverNotice::Trouble(Trouble::Archived { keys: 21, .. }))),
             "{notice:?}"
         );
         let node = started.driver.node();

@@ -42,7 +42,7 @@ impl Standbys {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other notices say nothing about other holders")]
     pub(super) fn on_notice(&mut self, notice: &Notice<'_>, now: Time) {
         match notice {
-            Notice::Standing { .. }
+            Notice::QuorumState { .. }
             | Notice::Roster { .. }
             | Notice::RegistersReplaced { .. }
             | Notice::RegisterState(RegisterState::NeedsRecovery(_)) => self.disturbed_at = now,

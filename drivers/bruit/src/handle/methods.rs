@@ -30,10 +30,9 @@ pub(crate) const GOODBYE_WITHIN: Duration = Duration::from_secs(5);
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of a permanent leave.
-#[doc(alias = "LeftPermanently")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct LeftForGood {
+pub struct LeftPermanently {
     /// Whether enough members (`membership.leave_acks`) acknowledged the leave.
     pub acknowledged: bool,
     /// Whether the node is still a voter. This happens if it was the last voter, or if its removal timed out.
@@ -41,7 +40,7 @@ pub struct LeftForGood {
     pub votes: bool,
 }
 
-impl LeftForGood {
+impl LeftPermanently {
     /// Creates the result of a permanent leave.
     #[must_use]
     pub const fn new(acknowledged: bool, votes: bool) -> Self {

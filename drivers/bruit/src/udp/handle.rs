@@ -11,7 +11,7 @@ use bruit_core::{Command, NodeId, Rejected};
 use crate::base::waiters::Topic;
 use crate::driver::Driver;
 use crate::error::AcquireError;
-use crate::handle::methods::{GOODBYE_WITHIN, LEAVE_SLACK, LeftForGood, PING_TIMEOUT, has_given_up_vote};
+use crate::handle::methods::{GOODBYE_WITHIN, LEAVE_SLACK, LeftPermanently, PING_TIMEOUT, has_given_up_vote};
 use crate::handle::registers::RegisterClient;
 use crate::handle::shared::Shared;
 use crate::handle::voters::VoteRemoval;
@@ -137,10 +137,10 @@ impl Bruit {
     /// Fails, without any effect, if this member is the only voter, or if no majority of the other voters is
     /// running. Also fails if this node has not joined, does not have the latest roster, is already leaving,
     /// or has stopped. A plain `leave` may still succeed.
-    pub fn leave_permanently(&self, within: Duration) -> Result<LeftForGood, Rejected> {
+    pub fn leave_permanently(&self, within: Duration) -> Result<LeftPermanently, Rejected> {
         self.shared.leave(Command::LeavePermanently { within })?;
         let acknowledged = self.finish_leave(within.saturating_add(GOODBYE_WITHIN));
-        Ok(LeftForGood::new(acknowledged, self.read(|node| node.quorum().votes(node.id()))))
+        Ok(LeftPermanently::new(acknowledged, self.read(|node| node.quorum().votes(node.id()))))
     }
 
     /// Waits up to `within` for this member's removal from the voters, and returns whether it is complete.

@@ -50,7 +50,7 @@ impl Health {
         match *event {
             Happening::Ticked { node } if is_late(node, cx.nodes) => _ = self.members.insert(node, cx.at),
             Happening::DiskChanged { node, .. }
-            | Happening::Notice { node, notice: Notice::Roster { .. } | Notice::Standing { .. } } => {
+            | Happening::Notice { node, notice: Notice::Roster { .. } | Notice::QuorumState { .. } } => {
                 self.members.insert(node, cx.at);
             }
             Happening::Notice {

@@ -149,7 +149,7 @@ impl Check<CheckContext<'_>> for LastWrite {
             Happening::Answered { node, answer: Err(_) } => _ = self.pending_writes.remove(&node),
             Happening::Crashed { node }
             | Happening::Restarted { node, .. }
-            | Happening::Notice { node, notice: Notice::LeftAside { .. } } => self.forget(node),
+            | Happening::Notice { node, notice: Notice::Archived { .. } } => self.forget(node),
             Happening::Notice { node, notice: Notice::KvChanged } => return self.on_changes(node, cx),
             _ => {}
         }

@@ -134,7 +134,7 @@ impl Check<CheckContext<'_>> for Stability {
             self.returns.retain(|(observer, _), _| *observer != node);
             self.without_quorum.remove(&node);
         }
-        if let Happening::Notice { node, notice: Notice::Standing { standing, .. } } = *event {
+        if let Happening::Notice { node, notice: Notice::QuorumState { standing, .. } } = *event {
             if *standing == QuorumState::Up {
                 self.without_quorum.remove(&node);
             } else {

@@ -73,7 +73,7 @@ impl RosterNotices {
 impl Check<CheckContext<'_>> for RosterNotices {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
-            Happening::Notice { node, notice: Notice::LeftAside { life: generation, .. } } => {
+            Happening::Notice { node, notice: Notice::Archived { generation, .. } } => {
                 let is_missing = |archives: &[Archive]| {
                     !archives.iter().any(|(tag, _)| *tag == ArchiveTag::Generation(*generation))
                 };
@@ -85,7 +85,7 @@ impl Check<CheckContext<'_>> for RosterNotices {
                 }
                 self.processes.entry(node).or_default().archived.push(*generation);
             }
-            Happening::Notice { node, notice: Notice::RosterSleeps { .. } } => {
+            Happening::Notice { node, notice: Notice::RosterUnverified { .. } } => {
                 self.processes.entry(node).or_default().has_reported_unverified = true;
             }
             Happening::Crashed { node } => _ = self.processes.remove(&node),
@@ -131,13 +131,8 @@ mod tests {
     fn generation_change_without_an_archive_is_detected() {
         let node = unverified_node();
         let (generation, version) = (node.quorum().generation(), node.quorum().version());
-        let notice = Notice::LeftAside {
-            life: generation,
-            version,
-            roster: Roster::default(),
-            keys: 0,
-            to: NodeId(3),
-        };
+        let notice =
+            Notice::Archived { generation, version, roster: Roster::default(), keys: 0, to: NodeId(3) };
         Fixture::new(1, "CQ4").sets_node(0, node).notices(0, &notice).assert_violation("no archive");
     }
 
@@ -153,7 +148,7 @@ mod tests {
             let roster = Roster::default();
             history
                 .archives(0, ArchiveTag::Generation(generation))
-                .notices(0, &Notice::LeftAside { life: generation, version, roster, keys: 0, to: NodeId(3) });
+                .notices(0, &Notice::Archived { generation, version, roster, keys: 0, to: NodeId(3) });
         }
         history.sets_node(0, voter(1, 3, 1)).assert_passes();
     }

@@ -19,7 +19,7 @@ pub(crate) struct Votes {
 impl Check<CheckContext<'_>> for Votes {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
-            Happening::Notice { node, notice: Notice::Standing { standing, .. } } => {
+            Happening::Notice { node, notice: Notice::QuorumState { standing, .. } } => {
                 cx.count_evaluation();
                 if self.notified.insert(node, *standing) == Some(*standing) {
                     return cx.fail(node, format!("duplicate notice of the quorum state {standing}"));
@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn duplicate_quorum_state_notice_is_detected() {
-        let up = Notice::Standing { standing: QuorumState::Up, reason: Reason::Open };
+        let up = Notice::QuorumState { standing: QuorumState::Up, reason: Reason::Open };
         let mut history = Fixture::new(1, "CQ1");
         history.notices(0, &up).assert_passes();
         history.notices(0, &up).assert_violation("duplicate notice");

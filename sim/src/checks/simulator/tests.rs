@@ -140,7 +140,10 @@ fn run_with_all_faults(seed: u64, checks: bool) -> Sim<Toy> {
 
     let at = Time::from_millis;
     let cut = Partition::Split { groups: vec![vec![Index(0), Index(1)]] };
-    sim.schedule(at(500), Op::Cut { cut, in_flight: InFlight::Hold, flap: None, lasts: None, gray: None });
+    sim.schedule(
+        at(500),
+        Op::Partition { cut, in_flight: InFlight::Hold, flap: None, lasts: None, gray: None },
+    );
     sim.schedule(at(900), Op::HealAll);
     sim.schedule(at(1_000), Op::Crash { node: Index(2) });
     sim.schedule(at(1_200), Op::Restart { node: Index(2), memory: Memory::Amnesia });

@@ -9,7 +9,7 @@ use bruit_core::{Command, Node, NodeId, Notice, Time, Version, Write};
 use crate::base::Index;
 use crate::checks::context::CheckContext;
 use crate::kernel::{Check, Happening, Violation};
-use crate::network::CutId;
+use crate::network::PartitionId;
 
 /// A join or a leave is checked if no fault has occurred for this long.
 const CALM_TIME: Duration = Duration::from_secs(5);
@@ -22,7 +22,7 @@ const MAP_WAIT_PERIODS: u32 = 10;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Arrivals {
     disturbed_at: Time,
-    cuts: BTreeSet<CutId>,
+    cuts: BTreeSet<PartitionId>,
     joiners: BTreeMap<Index, Joiner>,
     /// The version of each leaving member's map.
     leavers: BTreeMap<Index, Version>,

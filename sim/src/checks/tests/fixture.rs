@@ -22,7 +22,7 @@ use crate::base::Index;
 use crate::checks::dispatch::SAMPLED;
 use crate::checks::{Audit, Bounds, Checks, Nodes, Traffic};
 use crate::kernel::{Check, Happening, Memory, Violation};
-use crate::network::{BRUIT_PORT, CutId, Fate, Partition, forge};
+use crate::network::{BRUIT_PORT, Fate, Partition, PartitionId, forge};
 use crate::process::{Status, ZERO_OFFSET_SEED};
 
 pub(crate) use broadcast::{FIRST, mark, message};
@@ -509,7 +509,7 @@ impl Fixture {
     pub(crate) fn partitions(&mut self, a: usize, b: usize) -> &mut Self {
         self.cluster.blocked_links.extend([(a, b), (b, a)]);
         let cut = Partition::Pair { a: Index::new(a), b: Index::new(b) };
-        self.observes(&Happening::CutMade { id: CutId(1), cut: &cut })
+        self.observes(&Happening::CutMade { id: PartitionId(1), cut: &cut })
     }
 
     pub(crate) fn flaps(&mut self, a: usize, b: usize) -> &mut Self {
@@ -519,7 +519,7 @@ impl Fixture {
 
     pub(crate) fn heals(&mut self) -> &mut Self {
         for _ in 0..core::mem::take(&mut self.cluster.blocked_links).len() / 2 {
-            self.observes(&Happening::Healed { id: CutId(1) });
+            self.observes(&Happening::Healed { id: PartitionId(1) });
         }
         self
     }

@@ -136,7 +136,7 @@ impl Builder {
         };
         if self.random.chance(800_000) {
             let lasts = Some(isolated);
-            self.act(start, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts, gray: None });
+            self.act(start, Op::Partition { cut, in_flight: InFlight::Drop, flap: None, lasts, gray: None });
         }
 
         let mut at = start;
@@ -167,7 +167,7 @@ impl Builder {
                 let gray = Some(Gray { loss_ppm: 0, delay: self.duration(lease, lease * 3 / 2) });
                 let cut = Partition::Isolate { nodes: vec![node] };
                 let lasts = Some(lasts);
-                self.act(at, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts, gray });
+                self.act(at, Op::Partition { cut, in_flight: InFlight::Drop, flap: None, lasts, gray });
             }
             // Only the leader accepts a roster change. The change must add or remove at most one voter.
             _ => {

@@ -149,7 +149,8 @@ impl Builder {
     }
 
     fn lasting_fault(&mut self, node: Index, unit: Duration) -> Op {
-        let partition = |cut, flap| Op::Cut { cut, in_flight: InFlight::Drop, flap, lasts: None, gray: None };
+        let partition =
+            |cut, flap| Op::Partition { cut, in_flight: InFlight::Drop, flap, lasts: None, gray: None };
         let nodes = vec![node];
 
         match self.random.below(12) {

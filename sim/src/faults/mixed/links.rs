@@ -35,7 +35,7 @@ impl Builder {
         let lasts = interval * self.number(100, 150);
         self.act(
             self.plan.safety,
-            Op::Cut { cut, in_flight: InFlight::Drop, flap, lasts: Some(lasts), gray },
+            Op::Partition { cut, in_flight: InFlight::Drop, flap, lasts: Some(lasts), gray },
         );
         self.plan.safety += lasts;
     }
@@ -70,7 +70,7 @@ impl Builder {
         let cut = Partition::Isolate { nodes: vec![isolated] };
         self.act(
             start,
-            Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None },
+            Op::Partition { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None },
         );
         let topic = String::new();
         self.act(

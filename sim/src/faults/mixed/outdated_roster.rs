@@ -28,7 +28,10 @@ impl Builder {
         at += self.duration(SECOND, lease);
         let lasts = SECOND * 5 + self.duration(lease * 3, lease * 5);
         let cut = Partition::Split { groups: vec![vec![FOUNDER, worker]] };
-        self.act(at, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None });
+        self.act(
+            at,
+            Op::Partition { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None },
+        );
         self.act(at, Op::Crash { node: FOUNDER });
         for (node, memory) in [(FOUNDER, Memory::Amnesia), (worker, Memory::Disk)] {
             let restart = at + self.duration(SECOND / 10, SECOND * 2);

@@ -77,7 +77,7 @@ impl Builder {
     fn isolate_one(&mut self, at: Duration) {
         let cut = Partition::Isolate { nodes: vec![self.node()] };
         let lasts = Some(self.duration(self.lease() / 2, self.lease() * 2));
-        self.act(at, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts, gray: None });
+        self.act(at, Op::Partition { cut, in_flight: InFlight::Drop, flap: None, lasts, gray: None });
     }
 
     /// Appends a phase in which holders of contended locks stop together or one after another, and start again.

@@ -240,7 +240,7 @@ impl Builder {
         let isolated = self.duration(start - INSTANT, at);
         self.act(
             isolated,
-            Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None },
+            Op::Partition { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None },
         );
 
         // After a reduction, the holder abstains for five former leases.

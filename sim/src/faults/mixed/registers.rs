@@ -146,7 +146,7 @@ impl Builder {
     /// Returns the times of the faults that can interrupt a round.
     fn times_of_faults(&self) -> Vec<Duration> {
         let is_fault = |op: &Op| {
-            matches!(op, Op::Crash { .. } | Op::Cut { .. } | Op::Leave { .. } | Op::AwaitLeader { .. })
+            matches!(op, Op::Crash { .. } | Op::Partition { .. } | Op::Leave { .. } | Op::AwaitLeader { .. })
                 || op.leader_fault_duration().is_some()
         };
         self.plan.acts.iter().filter(|act| act.at > WARM_UP && is_fault(&act.op)).map(|act| act.at).collect()

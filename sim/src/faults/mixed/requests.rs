@@ -33,7 +33,7 @@ impl Builder {
 
         // A burst queues behind slow work, so that the fault or the hand-over finds requests in every stage.
         let is_disturbance = |op: &Op| {
-            matches!(op, Op::Crash { .. } | Op::Cut { .. } | Op::Leave { .. } | Op::Pause { .. })
+            matches!(op, Op::Crash { .. } | Op::Partition { .. } | Op::Leave { .. } | Op::Pause { .. })
                 || matches!(op, Op::ShardWeight { .. } | Op::HandOver { .. } | Op::AwaitLeader { .. })
         };
         let late = self.plan.acts.iter().rev().filter(|act| act.at > WARM_UP * 2 && is_disturbance(&act.op));

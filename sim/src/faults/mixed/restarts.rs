@@ -71,7 +71,13 @@ impl Builder {
         let cut = Partition::Isolate { nodes: vec![node] };
         self.act(
             at,
-            Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lease * 3 / 2), gray: None },
+            Op::Partition {
+                cut,
+                in_flight: InFlight::Drop,
+                flap: None,
+                lasts: Some(lease * 3 / 2),
+                gray: None,
+            },
         );
     }
 }

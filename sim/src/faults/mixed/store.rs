@@ -70,7 +70,7 @@ impl Builder {
             let groups = [0..old, old..old + count].map(|group| group.map(Index).collect()).into();
             let lasts = Some(self.duration(Duration::from_secs(1), Duration::from_secs(8)));
             let cut = Partition::Split { groups };
-            self.act(at, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts, gray: None });
+            self.act(at, Op::Partition { cut, in_flight: InFlight::Drop, flap: None, lasts, gray: None });
         }
         self.plan.safety = at + PAUSE * 2;
     }

@@ -96,7 +96,7 @@ impl ExtraFaultsBuilder {
         let cut = Partition::Split { groups: vec![vec![node, peer]] };
         let lasts = Some(end.saturating_sub(crash));
         self.act(crash, Op::Crash { node: peer });
-        self.act(crash, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts, gray: None });
+        self.act(crash, Op::Partition { cut, in_flight: InFlight::Drop, flap: None, lasts, gray: None });
         self.act(restart, Op::Restart { node: peer, memory: Memory::Amnesia });
         self.act(restart + Duration::from_millis(100), Op::AddPeer { node, peer });
     }
@@ -124,7 +124,10 @@ impl ExtraFaultsBuilder {
         let at = self.builder.random_start(lasts);
         let boundary = self.number(1, nodes - 1);
         let cut = Partition::Split { groups: vec![(boundary..nodes).map(Index).collect()] };
-        self.act(at, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None });
+        self.act(
+            at,
+            Op::Partition { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None },
+        );
 
         let is_same_roster = self.random().chance(300_000);
         for (first, members) in [(0, boundary), (boundary, nodes - boundary)] {

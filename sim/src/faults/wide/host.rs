@@ -73,7 +73,7 @@ impl ExtraFaultsBuilder {
     fn add_partition(&mut self, at: Duration, cut: Partition, lasts: Duration) {
         let in_flight = InFlight::Drop;
         let lasts = Some(lasts);
-        self.act(at, Op::Cut { cut, in_flight, flap: None, lasts, gray: None });
+        self.act(at, Op::Partition { cut, in_flight, flap: None, lasts, gray: None });
     }
 
     pub(super) fn repeated_partitions(&mut self) {

@@ -49,7 +49,7 @@ impl ExtraFaultsBuilder {
             let cut = Partition::Isolate { nodes: gone };
             let in_flight = InFlight::Drop;
             let lasts = Some(lasts);
-            self.act(at, Op::Cut { cut, in_flight, flap: None, lasts, gray: None });
+            self.act(at, Op::Partition { cut, in_flight, flap: None, lasts, gray: None });
 
             let key = self.number(0, 9);
             self.act(write, Op::Kv { node: writer, key, count: 1, bytes: 40, ttl: None, if_absent: false });

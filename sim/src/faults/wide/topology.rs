@@ -124,8 +124,8 @@ impl ExtraFaultsBuilder {
             gateways.extend(rest.skip(1));
         }
 
-        self.act(Duration::ZERO, Op::Face { nodes: gateways, network, family, only: false });
-        self.act(Duration::ZERO, Op::Face { nodes: others, network, family, only: true });
+        self.act(Duration::ZERO, Op::Interface { nodes: gateways, network, family, only: false });
+        self.act(Duration::ZERO, Op::Interface { nodes: others, network, family, only: true });
         if self.random().chance(500_000) {
             self.learn_addresses(vec![GATEWAY]);
         }
@@ -135,8 +135,8 @@ impl ExtraFaultsBuilder {
     /// learn its address from peers, because two members with outdated configured addresses would never find
     /// each other.
     fn move_silently(&mut self, at: Duration, node: Index) {
-        let is_first = !self.builder.acts.iter().any(|act| matches!(act.op, Op::Slip { .. }));
-        self.act(at, Op::Slip { node });
+        let is_first = !self.builder.acts.iter().any(|act| matches!(act.op, Op::Readdress { .. }));
+        self.act(at, Op::Readdress { node });
 
         // A member that moves during a partition, or together with all others, may know no peer's current
         // address. It therefore joins again at the end, as if prompted by an operator or a new DNS result.
@@ -160,7 +160,7 @@ impl ExtraFaultsBuilder {
         for node in self.random_non_gateways(3) {
             let kinds = [Translation::Cone, Translation::Symmetric, Translation::Published];
             let kind = kinds[self.random().position(3)];
-            self.act(Duration::ZERO, Op::Translate { node, kind });
+            self.act(Duration::ZERO, Op::Nat { node, kind });
         }
     }
 
@@ -174,7 +174,7 @@ impl ExtraFaultsBuilder {
             self.move_silently(at, node);
         }
         let answers = self.random().chance(500_000);
-        self.act(at + discovery_time, Op::Thief { node, lasts, answers });
+        self.act(at + discovery_time, Op::Spoof { node, lasts, answers });
     }
 
     /// Crashes most members within 100 ms. They stay down, or restart when all faults end.

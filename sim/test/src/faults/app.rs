@@ -91,7 +91,7 @@ pub(crate) fn adapt_to_locks(plan: &mut Plan) {
     // therefore keep only their first partition.
     if plan.seed % 2 == 1 {
         let mut is_first = true;
-        plan.acts.retain(|act| !matches!(act.op, Op::Cut { .. }) || core::mem::take(&mut is_first));
+        plan.acts.retain(|act| !matches!(act.op, Op::Partition { .. }) || core::mem::take(&mut is_first));
     }
 
     // Add a long pause, because the ordinary pauses are too short for a lock to expire with the `lan` preset.

@@ -273,7 +273,7 @@ impl PlanBuilder {
         });
 
         let at = self.random_start(lasts);
-        self.act(at, Op::Cut { cut, in_flight, flap, lasts: Some(lasts), gray });
+        self.act(at, Op::Partition { cut, in_flight, flap, lasts: Some(lasts), gray });
     }
 
     fn shape(&mut self, kind: Kind, group: Vec<Index>, others: &[Index]) -> Partition {

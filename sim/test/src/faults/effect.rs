@@ -80,7 +80,7 @@ fn partition_hits(kind: Kind, applied: &Applied) -> u64 {
 }
 
 const fn partition_kind(op: &Op) -> Option<Kind> {
-    let Op::Cut { cut, flap, gray, .. } = op else { return None };
+    let Op::Partition { cut, flap, gray, .. } = op else { return None };
     Some(match cut {
         _ if flap.is_some() => Kind::Flapping,
         _ if gray.is_some() => Kind::Gray,

@@ -157,7 +157,7 @@ impl<'a> Decoder<'a> {
             self.plan.acts.push(Act { at, op: Op::Network { network } });
         } else if FAULTS_NEEDING_THREE_NODES.contains(&kind) {
             builder.add_partition(kind);
-            if let Some(Act { op: Op::Cut { lasts, .. }, .. }) = builder.acts.last_mut() {
+            if let Some(Act { op: Op::Partition { lasts, .. }, .. }) = builder.acts.last_mut() {
                 *lasts = Some(length);
             }
             self.add_from_now(builder.acts);

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::op::Op;
-use crate::network::{CutId, DropReason, Network};
+use crate::network::{DropReason, Network, PartitionId};
 
 macro_rules! counters {
     ($($field:ident)*) => {
@@ -15,11 +15,11 @@ macro_rules! counters {
         pub struct Applied {
             $(pub $field: u64,)*
             /// Each partition, with the number of datagrams that it blocked or delayed.
-            pub cuts: Vec<(CutId, u64)>,
-            /// The partitions that an [`Op::Cut`] created, each with that operation. Other faults create
+            pub cuts: Vec<(PartitionId, u64)>,
+            /// The partitions that an [`Op::Partition`] created, each with that operation. Other faults create
             /// partitions too.
             #[serde(skip)]
-            pub(crate) cut_ops: Vec<(CutId, Op)>,
+            pub(crate) cut_ops: Vec<(PartitionId, Op)>,
         }
 
         impl Applied {

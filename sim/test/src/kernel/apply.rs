@@ -27,7 +27,7 @@ impl<P: Process> Sim<P> {
     pub fn apply(&mut self, op: Op) -> Result<(), Violation> {
         match op {
             Op::Spawn { .. }
-            | Op::Cut { .. }
+            | Op::Partition { .. }
             | Op::HealAll
             | Op::Crash { .. }
             | Op::Restart { .. }
@@ -145,11 +145,11 @@ impl<P: Process> Sim<P> {
                 Ok(())
             }
             Op::AddPeer { node, peer } => self.add_peer(node, peer),
-            Op::Face { nodes, network, family, only } => self.add_faces(&nodes, network, family, only),
-            Op::Slip { node } => self.slip(node),
-            Op::Translate { node, kind } => self.translate(node, kind),
+            Op::Interface { nodes, network, family, only } => self.add_faces(&nodes, network, family, only),
+            Op::Readdress { node } => self.slip(node),
+            Op::Nat { node, kind } => self.translate(node, kind),
             Op::Service { nodes } => self.serve(nodes),
-            Op::Thief { node, lasts, answers } => self.steal(node, lasts, answers),
+            Op::Spoof { node, lasts, answers } => self.steal(node, lasts, answers),
             Op::Learn { nodes } => {
                 self.learn_addresses(&nodes);
                 Ok(())
@@ -199,7 +199,7 @@ impl<P: Process> Sim<P> {
                 let join = through.map_or(first, Join::Through);
                 (0..count).try_for_each(|_| self.spawn(Spawn::new().join(join.clone())).map(drop))
             }
-            Op::Cut { ref cut, in_flight, flap, lasts, gray } => {
+            Op::Partition { ref cut, in_flight, flap, lasts, gray } => {
                 let id = self.partition_with(cut, in_flight, flap, gray)?;
                 self.applied.cut_ops.push((id, op));
                 if let Some(lasts) = lasts {

@@ -8,7 +8,7 @@ use bruit_core::registers::RegisterRequest;
 use bruit_core::{Answer, Command, NodeId, Notice, Rejected, Slot, Time};
 
 use crate::base::Index;
-use crate::network::{CutId, DropReason, Fate, Partition, Port};
+use crate::network::{DropReason, Fate, Partition, PartitionId, Port};
 use crate::process::{RareResult, WallClock};
 
 /// A trace event: something that happened in a run, such as a process start, a datagram or a notice.
@@ -142,14 +142,14 @@ pub enum Happening<'a> {
     /// A network partition began.
     CutMade {
         /// The id with which the partition can be healed.
-        id: CutId,
+        id: PartitionId,
         /// The shape of the partition.
         cut: &'a Partition,
     },
     /// A partition healed.
     Healed {
         /// The id of the partition.
-        id: CutId,
+        id: PartitionId,
     },
     /// A duplicate process was started, with the id of an existing process.
     Cloned {

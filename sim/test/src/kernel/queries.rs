@@ -20,7 +20,7 @@ pub fn reply(from: NodeId, query: MessageId) -> Reply {
     }
     match mix(seq, from.0) % 8 {
         0 => Reply::Failed(format!("{from} has no answer to {query}")),
-        _ => Reply::This(payload(from, mix(mix(origin.0, epoch), seq), 0)),
+        _ => Reply::Payload(payload(from, mix(mix(origin.0, epoch), seq), 0)),
     }
 }
 

@@ -15,7 +15,7 @@ use super::op::Op;
 use super::recorder::Recorder;
 use super::shared_state::SharedState;
 use crate::base::{Index, Purpose, Random, Streams, TraceHash, mix};
-use crate::network::{CutId, DatagramId, Filter, Lost};
+use crate::network::{DatagramId, Filter, Lost, PartitionId};
 use crate::process::engine::Engine;
 use crate::process::queue::Due;
 use crate::process::{Epochs, Io, Process};
@@ -60,7 +60,7 @@ pub struct Sim<P> {
     /// The scheduled operations, by number. An entry is `None` once it has been applied or cancelled.
     pub(super) plan: Vec<Option<Op>>,
     /// The datagrams that a partition holds back until it heals.
-    pub(super) held: Vec<(CutId, DatagramId)>,
+    pub(super) held: Vec<(PartitionId, DatagramId)>,
     pub(super) tick_delay_random: Streams,
     pub(super) resume_order_random: Streams,
     pub(super) admission_random: Streams,

@@ -138,7 +138,7 @@ impl<P: Process> Sim<P> {
 
         self.hash_operation(22, victim);
         self.send_spoofed_pings(victim)?;
-        let op = Op::Thief { node: victim, lasts: lasts - SPOOF_INTERVAL, answers };
+        let op = Op::Spoof { node: victim, lasts: lasts - SPOOF_INTERVAL, answers };
         self.schedule(self.cluster.now + SPOOF_INTERVAL, op);
         Ok(())
     }

@@ -16,11 +16,10 @@ use crate::base::names::print_group;
 use crate::base::{Index, Random};
 
 /// Identifies a partition, so that it can be healed. Partitions are numbered from 1 in each run.
-#[doc(alias = "PartitionId")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct CutId(pub u32);
+pub struct PartitionId(pub u32);
 
-impl fmt::Display for CutId {
+impl fmt::Display for PartitionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "partition #{}", self.0)
     }
@@ -181,7 +180,7 @@ const ISOLATED_GROUP: u32 = u32::MAX;
 /// A partition that has not been healed.
 #[derive(Clone, Debug)]
 struct ActivePartition {
-    id: CutId,
+    id: PartitionId,
     shape: Shape,
     since: Time,
     in_flight: InFlight,
@@ -297,9 +296,9 @@ impl Partitions {
         zone: &[Index],
         len: usize,
         in_flight: InFlight,
-    ) -> CutId {
+    ) -> PartitionId {
         self.hits.push(0);
-        let id = CutId(u32::try_from(self.hits.len()).expect("a run has fewer than 2^32 partitions"));
+        let id = PartitionId(u32::try_from(self.hits.len()).expect("a run has fewer than 2^32 partitions"));
         let shape = Shape::new(partition, zone, len);
         self.active.push(ActivePartition {
             id,
@@ -313,13 +312,13 @@ impl Partitions {
         id
     }
 
-    pub(super) fn flap(&mut self, id: CutId, flap: Flap) {
+    pub(super) fn flap(&mut self, id: PartitionId, flap: Flap) {
         if let Some(partition) = self.active.iter_mut().find(|partition| partition.id == id) {
             partition.flap = Some(flap);
         }
     }
 
-    pub(super) fn gray(&mut self, id: CutId, gray: Gray) {
+    pub(super) fn gray(&mut self, id: PartitionId, gray: Gray) {
         if let Some(partition) = self.active.iter_mut().find(|partition| partition.id == id) {
             partition.gray = Some(gray);
         }
@@ -331,18 +330,18 @@ impl Partitions {
         }
     }
 
-    pub(super) fn heal(&mut self, id: CutId) -> bool {
+    pub(super) fn heal(&mut self, id: PartitionId) -> bool {
         let before = self.active.len();
         self.active.retain(|partition| partition.id != id);
         self.active.len() < before
     }
 
-    pub(super) fn ids(&self) -> Vec<CutId> {
+    pub(super) fn ids(&self) -> Vec<PartitionId> {
         self.active.iter().map(|partition| partition.id).collect()
     }
 
-    pub(super) fn hits(&self) -> impl Iterator<Item = (CutId, u64)> {
-        (1..).zip(&self.hits).map(|(number, hits)| (CutId(number), *hits))
+    pub(super) fn hits(&self) -> impl Iterator<Item = (PartitionId, u64)> {
+        (1..).zip(&self.hits).map(|(number, hits)| (PartitionId(number), *hits))
     }
 
     /// Applies all partitions to a datagram. Every partition that affects the datagram records a hit.

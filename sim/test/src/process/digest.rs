@@ -42,7 +42,7 @@ pub(crate) fn notice(notice: &Notice<'_>) -> u64 {
         Notice::Response { query, from, reply } => {
             let id_hash = mix(mix(51 + from.0, query.origin.0), mix(query.epoch, query.seq));
             match reply {
-                Reply::This(payload) => mix(id_hash, hash_bytes(payload)),
+                Reply::Payload(payload) => mix(id_hash, hash_bytes(payload)),
                 Reply::Nothing => mix(id_hash, 0),
                 Reply::Failed(reason) => mix(id_hash, !hash_bytes(reason.as_bytes())),
             }

@@ -55,7 +55,7 @@ pub fn disk(id: NodeId, seed: [u8; 32]) -> Vec<(Slot, Vec<u8>)> {
     }
 
     // Remove the other cluster's name from the disk, or the node would refuse to start.
-    if let Some(slot) = disk.get_mut(&Slot::Life) {
+    if let Some(slot) = disk.get_mut(&Slot::Generations) {
         let generations = Generations::read(slot).expect("the node has written the slot");
         *slot = Generations { cluster: String::new(), ..generations }.bytes();
     }
@@ -83,7 +83,9 @@ mod tests {
         for seed in 0..4 {
             let slots: Vec<Slot> = disk(NodeId(7), [seed; 32]).into_iter().map(|(slot, _)| slot).collect();
             assert!(
-                [Slot::Map, Slot::Kv, Slot::Roster, Slot::Life].iter().all(|slot| slots.contains(slot)),
+                [Slot::Map, Slot::Kv, Slot::Roster, Slot::Generations]
+                    .iter()
+                    .all(|slot| slots.contains(slot)),
                 "{slots:?}"
             );
         }

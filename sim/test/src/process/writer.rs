@@ -7,8 +7,15 @@ use bruit_core::Slot;
 
 /// The storage slots that are written first, because other members may be waiting for them. The most urgent
 /// slot comes first.
-const URGENT_SLOTS: [Slot; 7] =
-    [Slot::Ballot, Slot::Life, Slot::RegisterUse, Slot::Founders, Slot::Roster, Slot::Lease, Slot::Epoch];
+const URGENT_SLOTS: [Slot; 7] = [
+    Slot::Ballot,
+    Slot::Generations,
+    Slot::RegisterUse,
+    Slot::Founders,
+    Slot::Roster,
+    Slot::Lease,
+    Slot::Epoch,
+];
 
 /// The slots that register commits wait for. They follow the urgent slots, and precede all others.
 const REGISTER_SLOTS: [Slot; 2] = [Slot::Registers, Slot::RegistersLog];

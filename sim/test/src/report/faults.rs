@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::base::Index;
 use crate::kernel::Happening;
-use crate::network::CutId;
+use crate::network::PartitionId;
 
 /// The kind of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -26,7 +26,7 @@ pub(super) struct Fault {
     pub(super) text: String,
     pub(super) from: Time,
     pub(super) until: Option<Time>,
-    cut: Option<CutId>,
+    cut: Option<PartitionId>,
 }
 
 /// The maximum length of a fault's description, in characters. A partition may name hundreds of members.

@@ -9,7 +9,7 @@ use bruit_core::{Command, Node, Phase, Time};
 use super::heat_map::{HeatMap, Split};
 use crate::base::Index;
 use crate::kernel::{Check, Cluster, Happening, Violation};
-use crate::network::{CutId, Partition};
+use crate::network::{Partition, PartitionId};
 use crate::process::Process;
 
 /// Records how many members each member sees over time. This check never fails.
@@ -25,7 +25,7 @@ struct History {
     /// For each process, the changes of its member count. The count is 0 while the process is not a member.
     rows: Vec<Vec<(Time, usize)>>,
     events: Vec<(Time, String)>,
-    splits: Vec<(CutId, Split)>,
+    splits: Vec<(PartitionId, Split)>,
 }
 
 impl<P: Process> Check<Cluster<P>> for Views {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::base::Index;
 use crate::faults::Act;
 use crate::kernel::Op;
-use crate::network::CutId;
+use crate::network::PartitionId;
 
 /// Maps the old index of each remaining process to its new index.
 #[derive(Clone, Debug, Default)]
@@ -58,8 +58,8 @@ pub(super) fn retain(
 }
 
 /// Maps the old id of each remaining partition to its new id.
-fn partition_ids(acts: &[Act], keeps_act: &impl Fn(usize) -> bool) -> BTreeMap<CutId, CutId> {
-    let is_cut = |act: &Act| matches!(act.op, Op::Cut { .. });
+fn partition_ids(acts: &[Act], keeps_act: &impl Fn(usize) -> bool) -> BTreeMap<PartitionId, PartitionId> {
+    let is_cut = |act: &Act| matches!(act.op, Op::Partition { .. });
     let kept =
         acts.iter().enumerate().filter(|(_, act)| is_cut(act)).map(|(position, _)| keeps_act(position));
     let mut next = 0;
@@ -68,13 +68,13 @@ fn partition_ids(acts: &[Act], keeps_act: &impl Fn(usize) -> bool) -> BTreeMap<C
         .filter(|(_, is_kept)| *is_kept)
         .map(|(old, _)| {
             next += 1;
-            (CutId(old), CutId(next))
+            (PartitionId(old), PartitionId(next))
         })
         .collect()
 }
 
 /// Renumbers an operation. Returns `None` if it affects only removed processes.
-fn renumber(op: &Op, map: &IndexMapping, partition_ids: &BTreeMap<CutId, CutId>) -> Option<Op> {
+fn renumber(op: &Op, map: &IndexMapping, partition_ids: &BTreeMap<PartitionId, PartitionId>) -> Option<Op> {
     let mut op = op.clone();
     let has_members = op.retain_members(&mut |node| map.get(*node).map(|new| *node = new).is_some());
     (has_members && renumber_heals(&mut op, partition_ids)).then_some(op)
@@ -82,7 +82,7 @@ fn renumber(op: &Op, map: &IndexMapping, partition_ids: &BTreeMap<CutId, CutId>)
 
 /// Updates the partition that a `heal` names. Returns false if the operation has nothing left to do.
 #[expect(clippy::wildcard_enum_match_arm, reason = "no other operation can contain a `heal`")]
-fn renumber_heals(op: &mut Op, partition_ids: &BTreeMap<CutId, CutId>) -> bool {
+fn renumber_heals(op: &mut Op, partition_ids: &BTreeMap<PartitionId, PartitionId>) -> bool {
     match op {
         Op::Heal { cut } => partition_ids.get(cut).map(|new| *cut = *new).is_some(),
         Op::Every { ops, .. } => {
@@ -116,14 +116,14 @@ mod tests {
 
     #[test]
     fn heal_operations_are_updated_when_a_partition_is_removed() {
-        let cut = |node| Op::Cut {
+        let cut = |node| Op::Partition {
             cut: Partition::Isolate { nodes: vec![Index(node)] },
             in_flight: Default::default(),
             flap: None,
             lasts: None,
             gray: None,
         };
-        let heal = |id| Op::Heal { cut: CutId(id) };
+        let heal = |id| Op::Heal { cut: PartitionId(id) };
         let all = acts([cut(0), cut(1), heal(1), heal(2)]);
 
         let (_, _, remaining) = retain(3, &all, |_| true, |act| act != 0);

@@ -79,10 +79,10 @@ pub(super) fn plan(plan: &Plan) -> Vec<Plan> {
 pub(super) fn op(op: &Op) -> Vec<Op> {
     let mut candidates = Vec::new();
     match op {
-        Op::Cut { cut, in_flight, flap, lasts, gray } => {
+        Op::Partition { cut, in_flight, flap, lasts, gray } => {
             let make = |cut: &Partition, in_flight: InFlight, flap, gray| {
                 let cut = cut.clone();
-                Op::Cut { cut, in_flight, flap, lasts: *lasts, gray }
+                Op::Partition { cut, in_flight, flap, lasts: *lasts, gray }
             };
             candidates.push(make(cut, *in_flight, None, *gray));
             candidates.push(make(cut, *in_flight, *flap, None));
@@ -205,11 +205,11 @@ fn smaller_partitions(cut: &Partition) -> Vec<Partition> {
 pub(super) fn faster(op: &Op) -> Op {
     let mut op = op.clone();
     match &mut op {
-        Op::Cut { lasts: Some(lasts), .. }
+        Op::Partition { lasts: Some(lasts), .. }
         | Op::Leader { lasts, .. }
         | Op::HandOver { lasts, .. }
         | Op::PauseLeader { lasts, .. }
-        | Op::Thief { lasts, .. } => *lasts /= 2,
+        | Op::Spoof { lasts, .. } => *lasts /= 2,
         Op::AwaitLeader { within, then } => {
             *within /= 2;
             **then = faster(then);

@@ -60,7 +60,7 @@ fn hidden_member_yields_its_singleton_and_its_idle_schedule_without_a_failure() 
     // The link is bad for long enough to set the flag, and good again while the flag lasts. No lock is lost then.
     let gray = Some(Gray { loss_ppm: 800_000, delay: Duration::ZERO });
     let cut = Partition::Egress { nodes: vec![Index(4)] };
-    let op = Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(SECOND * 50), gray };
+    let op = Op::Partition { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(SECOND * 50), gray };
     let acts = vec![Act { at: Duration::ZERO, op }];
     let plan = Plan { acts, safety: SECOND * 110, ..app::generate(1, &(5..=5), &[], false) };
 

@@ -72,7 +72,7 @@ pub(crate) fn query_collects_responses_from_all_members(kinds: [DriverKind; 3]) 
     let mut nodes = cluster_of_three(kinds);
     let mut responses = nodes[0].query(Query::new("load", "now").within(Duration::from_secs(4)));
 
-    let replies = [Reply::This(vec![1]), Reply::Nothing, Reply::Failed("no disk".to_owned())];
+    let replies = [Reply::Payload(vec![1]), Reply::Nothing, Reply::Failed("no disk".to_owned())];
     for (number, node) in nodes.iter_mut().enumerate() {
         let mut query = None;
         wait(node, "a query", |notice| {

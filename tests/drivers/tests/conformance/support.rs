@@ -12,7 +12,7 @@ use bruit::core::wire::Kind as MessageKind;
 use bruit::diagnostics::{Answer, Command, DriverStats, Stats, Status, Traced};
 use bruit::errors::{AdminError, JoinError, RecvError, Rejected, StartError};
 use bruit::internal::Keys;
-use bruit::membership::{LeftForGood, MemberChange, Source, View};
+use bruit::membership::{LeftPermanently, MemberChange, Source, View};
 use bruit::messaging::{Broadcast, MessageId, QueryEnd, Response};
 use bruit::settings::{BroadcastConfig, ElectionMode, Interface, JournalSettings};
 use bruit::transport::{Socket, Transport};
@@ -293,7 +293,7 @@ impl Node {
         .map(drop)
     }
 
-    pub(crate) fn leave_permanently(&self, within: Duration) -> Result<LeftForGood, Rejected> {
+    pub(crate) fn leave_permanently(&self, within: Duration) -> Result<LeftPermanently, Rejected> {
         match self {
             Self::Udp { bruit, .. } => bruit.leave_permanently(within),
             Self::Tokio { bruit, host, .. } => host.handle.block_on(bruit.leave_permanently(within)),

@@ -39,7 +39,7 @@ fn change_once_committed(node: &Node, change: &RosterChange) -> Result<(), Admin
         *result.borrow_mut() = node.change_roster(change.clone());
         let result = result.borrow();
         let reason = result.as_ref().err().and_then(AdminError::reason);
-        !matches!(reason, Some(Rejected::RosterUnsettled | Rejected::NotLeader))
+        !matches!(reason, Some(Rejected::RosterUncommitted | Rejected::NotLeader))
     });
     result.into_inner()
 }

@@ -21,7 +21,7 @@ impl Cluster {
             self.lan.event(self.leader(), Event::Command(Command::ChangeRoster(change.clone())));
             result = self.lan.answers.pop().expect("every command has a result").1.map(drop);
             self.lan.run(1_000);
-            if result != Err(Rejected::RosterUnsettled) {
+            if result != Err(Rejected::RosterUncommitted) {
                 break;
             }
         }
@@ -59,8 +59,8 @@ fn next_voter_change_waits_until_the_new_voter_has_the_table() {
     cluster.change_voters(&[1, 2, 3, 4]);
 
     let result = cluster.change_roster(&RosterChange::Replace(roster_of(&[2, 3, 4])));
-    assert_eq!(result, Err(Rejected::RosterUnsettled));
-    assert!(cluster.lan.nodes[&3].explain(&Rejected::RosterUnsettled).contains("have not reached node-4"));
+    assert_eq!(result, Err(Rejected::RosterUncommitted));
+    assert!(cluster.lan.nodes[&3].explain(&Rejected::RosterUncommitted).contains("have not reached node-4"));
 
     // Undoing the first change is allowed.
     cluster.change_voters(&[1, 2, 3]);

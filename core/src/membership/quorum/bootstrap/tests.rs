@@ -43,7 +43,7 @@ fn add_stale_member(lan: &mut Lan, id: u64) {
     old.command(id, Command::ChangeRoster(RosterChange::Replace(named_voters(&[7, 8, 9]).roster())));
     old.run(1_000);
 
-    let restored = [Slot::Roster, Slot::Life].map(|wanted| {
+    let restored = [Slot::Roster, Slot::Generations].map(|wanted| {
         let stored = old.stored.iter().rfind(|(by, slot, ..)| (*by, *slot) == (id, wanted));
         (wanted, stored.expect("the slot was written").3.clone())
     });
@@ -162,7 +162,7 @@ fn one_leader_is_elected_when_voters_create_the_first_roster_concurrently() {
         assert!(leaders(&lan) <= 1);
     }
 
-    assert!(lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::LeftAside { .. })));
+    assert!(lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::Archived { .. })));
     assert_one_generation_with_a_leader(&lan);
 }
 

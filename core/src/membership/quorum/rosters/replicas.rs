@@ -60,7 +60,7 @@ impl RegisterReplicas {
             Self::NeedsRecovery => Ok(()),
             _ if !adds_voter && !removes_live_voter => Ok(()),
             Self::Committed { replica_set, .. } if *replica_set == before || *replica_set == after => Ok(()),
-            Self::Committed { .. } | Self::Unsettled => Err(Rejected::RosterUnsettled),
+            Self::Committed { .. } | Self::Unsettled => Err(Rejected::RosterUncommitted),
         }
     }
 

@@ -28,7 +28,7 @@ impl Rosters {
             return Err(Rejected::LastVoter);
         }
         if self.local.roster_ref.is_unverified() {
-            return Err(Rejected::RosterSleeps(self.local.count_reconnected(peers)));
+            return Err(Rejected::RosterUnverified(self.local.count_reconnected(peers)));
         }
 
         if self.only_leader_changes_roster(cx)
@@ -82,7 +82,7 @@ impl Rosters {
 
         // Retry on a timer only if the previous roster change is not committed yet, or the voters have not
         // responded. Any other rejection persists until the view changes.
-        if let (Err(Rejected::RosterUnsettled | Rejected::AwaitingVoters), Some(since)) =
+        if let (Err(Rejected::RosterUncommitted | Rejected::AwaitingVoters), Some(since)) =
             (self.change(change, Evidence::RollCall, token, peers, cx), self.committed_at)
         {
             // If the previous change has settled, the removal waits for the registers or the roll call.

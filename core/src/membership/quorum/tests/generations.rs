@@ -50,7 +50,7 @@ impl Lan {
             let stored = self.stored.iter().rfind(|(by, slot, ..)| (*by, *slot) == (id, wanted));
             stored.map(|(.., bytes)| (wanted, bytes.clone()))
         };
-        [Slot::Epoch, Slot::Roster, Slot::Map, Slot::Kv, Slot::KvRecent, Slot::KvLatest, Slot::Life]
+        [Slot::Epoch, Slot::Roster, Slot::Map, Slot::Kv, Slot::KvRecent, Slot::KvLatest, Slot::Generations]
             .into_iter()
             .filter_map(latest)
             .collect()
@@ -70,7 +70,7 @@ impl Lan {
 }
 
 fn as_archived(notice: &Notice<'_>) -> Option<(Generation, usize, NodeId)> {
-    if let Notice::LeftAside { life: generation, keys, to, .. } = notice {
+    if let Notice::Archived { generation, keys, to, .. } = notice {
         Some((*generation, *keys, *to))
     } else {
         None
@@ -133,7 +133,7 @@ fn check_stale_disk(roster: &Roster) {
     let written: Vec<Slot> = written.map(|(_, slot, ..)| *slot).collect();
     assert_eq!(
         written,
-        [Slot::Map, Slot::Life, Slot::Roster],
+        [Slot::Map, Slot::Generations, Slot::Roster],
         "with this order, no crash can restore a stale key"
     );
 
@@ -159,20 +159,20 @@ fn restored_roster_takes_effect_only_when_voters_of_its_generation_return() {
     assert!(lan.nodes[&2].quorum().is_unverified());
     let quorum = lan.nodes[&1].quorum();
     assert!(quorum.is_unverified() && quorum.roster().is_some());
-    assert_eq!(quorum.reason(), Reason::RosterSleeps(Tally { up: 1, voters: 2 }));
+    assert_eq!(quorum.reason(), Reason::RosterUnverified(Tally { up: 1, voters: 2 }));
     assert_eq!(
         quorum.reason().to_string(),
         "the stored roster is unverified: 1 of 2 voters are reachable, and 2 must be"
     );
 
     let missing = |notice: &Notice<'_>| {
-        if let Notice::RosterSleeps { missing, .. } = notice { Some(missing.clone()) } else { None }
+        if let Notice::RosterUnverified { missing, .. } = notice { Some(missing.clone()) } else { None }
     };
     assert_eq!(lan.notices_of(1, missing), [["node-2"]], "the notice names the missing voters");
 
     let add = RosterChange::Add { id: NodeId(3), seat: crate::membership::quorum::Seat::new("node-3") };
     let refused = lan.refused(1, Command::ChangeRoster(add));
-    assert_eq!(refused, Rejected::RosterSleeps(Tally { up: 1, voters: 2 }));
+    assert_eq!(refused, Rejected::RosterUnverified(Tally { up: 1, voters: 2 }));
 
     lan.command(1, Command::ChangeRoster(RosterChange::Force(voters([1]))));
     lan.run(1_000);
@@ -313,7 +313,7 @@ fn state_is_restored_from_a_disk_that_predates_generations() {
     lan.run(1_000);
 
     let without_generation =
-        |id| lan.disk(id).into_iter().filter(|(slot, _)| *slot != Slot::Life).collect::<Slots>();
+        |id| lan.disk(id).into_iter().filter(|(slot, _)| *slot != Slot::Generations).collect::<Slots>();
     let disks = [1, 2, 3].map(without_generation);
     let version = lan.version(1);
     lan.nodes.clear();
@@ -336,7 +336,7 @@ fn member_map_from_a_legacy_disk_is_kept_while_voters_are_missing() {
     lan.run(1_000);
 
     let without_generation = |mut disk: Slots| {
-        disk.retain(|(slot, _)| *slot != Slot::Life);
+        disk.retain(|(slot, _)| *slot != Slot::Generations);
         disk
     };
     let old = without_generation(lan.disk(3));
@@ -361,11 +361,11 @@ fn member_map_from_a_legacy_disk_is_kept_while_voters_are_missing() {
 #[test]
 fn generation_is_persisted_before_roster() {
     let lan = cluster(1, &voters([1]), 1);
-    let slots = lan.stored.iter().filter(|(_, slot, ..)| matches!(slot, Slot::Life | Slot::Roster));
+    let slots = lan.stored.iter().filter(|(_, slot, ..)| matches!(slot, Slot::Generations | Slot::Roster));
 
     let mut known = Vec::new();
     for (_, slot, _, bytes) in slots {
-        if *slot == Slot::Life {
+        if *slot == Slot::Generations {
             known = Generations::read(bytes).expect("a valid encoding").rosters;
         } else {
             let version = RosterVersion(u32::from_le_bytes(*bytes.first_chunk().expect("a version")));
@@ -396,7 +396,7 @@ fn roster_change_is_persisted_on_immediate_stop() {
         }
     }
 
-    assert!(stored.ends_with(&[Slot::Life, Slot::Roster]), "{stored:?}");
+    assert!(stored.ends_with(&[Slot::Generations, Slot::Roster]), "{stored:?}");
 }
 
 #[test]
@@ -412,7 +412,7 @@ fn both_sides_are_notified_when_clusters_with_the_same_name_merge() {
     assert!([1, 2].iter().all(|id| first.generation(*id) == winner));
     assert_eq!(first.notices_of(2, as_archived), [(loser, 0, NodeId(1))], "the member keeps its map");
     let as_foreign_generation = |notice: &Notice<'_>| {
-        if let Notice::LivesMet { life: generation, .. } = notice { Some(*generation) } else { None }
+        if let Notice::ClustersMerging { generation, .. } = notice { Some(*generation) } else { None }
     };
     assert_eq!(first.notices_of(1, as_foreign_generation), [loser]);
 }
@@ -438,7 +438,7 @@ fn node_from_another_cluster_cannot_become_a_voter_in_lease_mode() {
     lan.dropped_kinds.clear();
     lan.run(60_000);
     // A new leader first republishes its roster.
-    assert_eq!(lan.refused(1, change()), Rejected::RosterUnsettled);
+    assert_eq!(lan.refused(1, change()), Rejected::RosterUncommitted);
     lan.run(20_000);
     lan.command(1, change());
 }
@@ -458,7 +458,7 @@ fn restored_roster_is_advertised_before_it_is_verified() {
         panic!("no Join")
     };
 
-    let held = HeldRoster { life: generation.0, version: version.bits(), since: 0 };
+    let held = HeldRoster { generation: generation.0, version: version.bits(), since: 0 };
     assert_eq!((join.record.roster(), join.record.held()), (0, Some(held)));
 }
 
@@ -493,7 +493,7 @@ fn generation_is_derived_only_when_all_records_are_known() {
     let disks = [1, 2, 3].map(|id| (id, lan.disk(id)));
     lan.nodes.clear();
     for (id, mut disk) in disks {
-        disk.retain(|(slot, _)| *slot != Slot::Life);
+        disk.retain(|(slot, _)| *slot != Slot::Generations);
         lan.restart(id, 9, disk);
     }
 

@@ -139,7 +139,7 @@ fn a_flag_never_costs_the_quorum() {
     lan.run(15_000);
     assert_eq!(lan.member_state(1, 3), Some(MemberState::Alive));
     assert_eq!(lan.nodes[&3].readiness(lan.now), Readiness::Ready);
-    assert!(!lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::Standing { .. })));
+    assert!(!lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::QuorumState { .. })));
 }
 
 #[test]

@@ -64,8 +64,8 @@ pub(super) fn read_generations(
     };
 
     let corrupt = |reason| StateError::Corrupt { path: path.to_owned(), reason };
-    let (owner, content) =
-        bruit_core::state_file::decode(Slot::Life, &bytes).map_err(|damage| corrupt(damage.reason()))?;
+    let (owner, content) = bruit_core::state_file::decode(Slot::Generations, &bytes)
+        .map_err(|damage| corrupt(damage.reason()))?;
     let lives = Generations::read(content).map_err(|_| corrupt("this version cannot read its owner"))?;
     Ok(Some((owner, lives)))
 }

@@ -23,7 +23,7 @@ impl StateDir {
     /// The directory belongs to another member, or a later version wrote a file. No file is renamed.
     pub(super) fn move_damaged(&mut self) -> Result<Vec<Trouble>, StateError> {
         let mut damaged = Vec::new();
-        let recorded = read_generations(&*self.fs, &self.file(Slot::Life)).ok().flatten();
+        let recorded = read_generations(&*self.fs, &self.file(Slot::Generations)).ok().flatten();
         let owns_directory = recorded.is_some_and(|(owner, _)| owner == self.owner);
 
         for slot in Slot::ALL.iter().copied() {

@@ -163,7 +163,7 @@ impl StateDir {
             .map_err(|source| io_error("lock the state directory", &self.path, source))?;
 
         // Check the owner again, because another member may have used the directory in the meantime.
-        let owner = read_generations(&*self.fs, &self.file(Slot::Life))?.map(|(owner, _)| owner);
+        let owner = read_generations(&*self.fs, &self.file(Slot::Generations))?.map(|(owner, _)| owner);
         let is_locked = lock.is_some() || held.files.iter().any(|file| file.lock.is_visible_in(&self.path));
         if !is_locked || owner.is_some_and(|owner| owner != self.owner) {
             return Err(StateError::Locked(self.path.clone()));

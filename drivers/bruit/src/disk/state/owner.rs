@@ -16,10 +16,10 @@ use std::path::{Path, PathBuf};
 
 use bruit_core::{ArchiveTag, Generations, Slot};
 
+use super::archive::Archive;
 use super::archive_names::{
     CLUSTER_SLOTS, REGISTER_SLOTS, archive_path, cluster_archive_tag, read_generations,
 };
-use super::aside::Aside;
 use super::file_system::Os;
 use super::register_repair::Repair;
 use super::{SpaceBudget, StateDir, StateError, file, io_error};
@@ -61,7 +61,8 @@ impl StateDir {
     /// or records no name.
     #[must_use]
     pub fn owner_name(path: impl AsRef<Path>) -> Option<String> {
-        let (_, generations) = read_generations(&Os, &path.as_ref().join(Slot::Life.file_name())).ok()??;
+        let (_, generations) =
+            read_generations(&Os, &path.as_ref().join(Slot::Generations.file_name())).ok()??;
         Some(generations.name).filter(|name| !name.is_empty())
     }
 
@@ -101,7 +102,7 @@ impl StateDir {
             .filter(|former| is_other_cluster(former, cluster));
 
         let not_archived = |error| match &former {
-            Some(former) => StateError::NotLeftAside { former: former.clone(), source: Box::new(error) },
+            Some(former) => StateError::NotArchived { former: former.clone(), source: Box::new(error) },
             None => error,
         };
 
@@ -114,13 +115,15 @@ impl StateDir {
         let mut unrecorded = None;
         while let Some(step) = self.next_step(cluster, name)? {
             match (self.apply_step(&step).map_err(not_archived), step) {
-                (Ok(()), MigrationStep::RecordOwner(_)) => self.ignored.retain(|slot| *slot != Slot::Life),
+                (Ok(()), MigrationStep::RecordOwner(_)) => {
+                    self.ignored.retain(|slot| *slot != Slot::Generations)
+                }
                 (Ok(()), _) => {}
                 // The directory still names the former cluster, so the member must not start. Any roster or
                 // member map that it wrote would later be attributed to that cluster.
                 (Err(error), _) if former.is_some() => return Err(error),
                 (Err(error), MigrationStep::RecordOwner(generations)) => {
-                    self.write_later(Slot::Life, &generations.bytes());
+                    self.write_later(Slot::Generations, &generations.bytes());
                     write_error = Some(error);
                     unrecorded = Some(generations);
                     break;
@@ -133,16 +136,16 @@ impl StateDir {
         if let Some(generations) = unrecorded {
             // The directory's owner could not be recorded, and the driver will retry that write. Tell the
             // node that the record is stored, so that the node neither requests the write nor waits for it.
-            slots.retain(|(slot, _)| *slot != Slot::Life);
-            slots.push((Slot::Life, generations.bytes()));
+            slots.retain(|(slot, _)| *slot != Slot::Generations);
+            slots.push((Slot::Generations, generations.bytes()));
         }
 
         let archive_report = former.and_then(|former| {
-            let archive = Aside::read(&*self.fs, &self.path, &cluster_archive_tag(&former));
+            let archive = Archive::read(&*self.fs, &self.path, &cluster_archive_tag(&former));
             let roster = archive.roster.is_some();
             let keys = archive.keys.len() + archive.kv.len();
             let cluster = cluster.to_owned();
-            (roster || keys > 0).then_some(Trouble::LeftAside { former, cluster, roster, keys })
+            (roster || keys > 0).then_some(Trouble::Archived { former, cluster, roster, keys })
         });
         Ok(Restored { slots, archive_report, damaged: Vec::new(), write_error })
     }
@@ -177,10 +180,10 @@ impl StateDir {
 
     /// Reads the recorded owner and generations, if any.
     fn generations(&self) -> Result<Option<Generations>, StateError> {
-        if self.ignored.contains(&Slot::Life) {
+        if self.ignored.contains(&Slot::Generations) {
             return Ok(None);
         }
-        Ok(read_generations(&*self.fs, &self.file(Slot::Life))?.map(|(_, generations)| generations))
+        Ok(read_generations(&*self.fs, &self.file(Slot::Generations))?.map(|(_, generations)| generations))
     }
 
     /// Returns the next step that migrates the directory to this cluster and member, or `None` when done.
@@ -213,7 +216,7 @@ impl StateDir {
         if let Some((from, to)) = archived.find(|(_, to)| !self.fs.exists(to)) {
             return Ok(Some(MigrationStep::Rename { from, to }));
         }
-        let generations = self.archive(Slot::Life, cluster);
+        let generations = self.archive(Slot::Generations, cluster);
         Ok((!has_archive && self.fs.exists(&generations)).then_some(MigrationStep::Remove(generations)))
     }
 
@@ -222,7 +225,7 @@ impl StateDir {
         let mut present = CLUSTER_SLOTS.into_iter().filter(|slot| self.fs.exists(&self.file(*slot)));
         let Some(slot) = present.next() else { return Ok(None) };
         if self.archived_generations(&generations.cluster)?.as_ref() != Some(generations) {
-            let path = self.archive(Slot::Life, &generations.cluster);
+            let path = self.archive(Slot::Generations, &generations.cluster);
             return Ok(Some(MigrationStep::ArchiveGenerations { path, generations: generations.clone() }));
         }
 
@@ -242,7 +245,7 @@ impl StateDir {
     /// Reads which generations a cluster's archived state belongs to. Returns `None` if the file that records
     /// them is missing or damaged.
     fn archived_generations(&self, cluster: &str) -> Result<Option<Generations>, StateError> {
-        match read_generations(&*self.fs, &self.archive(Slot::Life, cluster)) {
+        match read_generations(&*self.fs, &self.archive(Slot::Generations, cluster)) {
             Err(StateError::Corrupt { .. }) => Ok(None),
             result => Ok(result?.map(|(_, generations)| generations)),
         }
@@ -255,9 +258,10 @@ impl StateDir {
 
     fn apply_step(&self, step: &MigrationStep) -> Result<(), StateError> {
         match step {
-            MigrationStep::RecordOwner(generations) => self.write(Slot::Life, &generations.bytes()),
+            MigrationStep::RecordOwner(generations) => self.write(Slot::Generations, &generations.bytes()),
             MigrationStep::ArchiveGenerations { path, generations } => {
-                let bytes = bruit_core::state_file::encode(self.owner, Slot::Life, &generations.bytes());
+                let bytes =
+                    bruit_core::state_file::encode(self.owner, Slot::Generations, &generations.bytes());
                 self.replace(path, &bytes, SpaceBudget::All)
             }
             MigrationStep::Rename { from, to } => {

@@ -49,8 +49,9 @@ impl StateDir {
         let is_missing = |slot: &Slot| files.0.contains_key(slot) && !self.fs.exists(&self.file(*slot));
         // Write the owner record first, because it identifies the cluster that the roster and the map belong
         // to.
-        let others = Slot::ALL.iter().copied().filter(|slot| *slot != Slot::Life);
-        let missing: Vec<Slot> = std::iter::once(Slot::Life).chain(others).filter(is_missing).collect();
+        let others = Slot::ALL.iter().copied().filter(|slot| *slot != Slot::Generations);
+        let missing: Vec<Slot> =
+            std::iter::once(Slot::Generations).chain(others).filter(is_missing).collect();
 
         // Attempt all writes, so that a file that does not fit does not block the others.
         let written: Vec<_> = missing.iter().map(|slot| self.rewrite(*slot, files)).collect();

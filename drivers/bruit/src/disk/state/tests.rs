@@ -134,7 +134,7 @@ fn damaged_file_that_cannot_be_renamed_counts_as_missing() {
     let dir = copy_of("a");
     start(dir.path(), "fixture", "a").expect("the node starts");
     let mut state = StateDir::open(dir.path(), NodeId::from_name("a")).expect("opens");
-    for slot in [Slot::Map, Slot::Life] {
+    for slot in [Slot::Map, Slot::Generations] {
         fs::write(dir.path().join(slot.file_name()), b"").expect("written");
         state.ignored.push(slot);
     }
@@ -144,7 +144,10 @@ fn damaged_file_that_cannot_be_renamed_counts_as_missing() {
     assert_eq!(slots, [Slot::Epoch, Slot::SeenSet, Slot::Roster, Slot::Ballot]);
 
     let restored = state.take_over("fixture", "a").expect("the node starts");
-    assert!(restored.slots.iter().any(|(slot, _)| *slot == Slot::Life), "a rewritten file is restored");
+    assert!(
+        restored.slots.iter().any(|(slot, _)| *slot == Slot::Generations),
+        "a rewritten file is restored"
+    );
 }
 
 #[test]
@@ -230,7 +233,7 @@ fn start(dir: &Path, cluster: &str, name: &str) -> Result<Restored, StateError> 
 
 /// Returns the contents of all state files except the one that records the directory's owner.
 fn contents(restored: &Restored) -> Vec<(Slot, Vec<u8>)> {
-    restored.slots.iter().filter(|(slot, _)| *slot != Slot::Life).cloned().collect()
+    restored.slots.iter().filter(|(slot, _)| *slot != Slot::Generations).cloned().collect()
 }
 
 #[test]
@@ -278,7 +281,7 @@ fn returning_to_a_former_cluster_restores_its_archived_state() {
     assert!(report.starts_with("archived the roster and 21 keys of cluster staging"), "{report}");
     assert!(start(dir.path(), "prod", "a").expect("opened").archive_report.is_none(), "reported only once");
 
-    let archive = Aside::list(dir.path()).expect("listed");
+    let archive = Archive::list(dir.path()).expect("listed");
     assert_eq!(
         (archive.len(), archive[0].cluster.as_deref(), archive[0].keys.len()),
         (1, Some("staging"), 21)
@@ -298,7 +301,7 @@ fn returning_to_a_former_cluster_restores_its_archived_state() {
 
     let returned = start(dir.path(), "staging", "a").expect("opened");
     assert_eq!(returned.slots, staging.slots);
-    assert_eq!((returned.archive_report, Aside::list(dir.path()).expect("listed")), (None, vec![]));
+    assert_eq!((returned.archive_report, Archive::list(dir.path()).expect("listed")), (None, vec![]));
 }
 
 #[test]
@@ -340,7 +343,7 @@ fn archive_includes_latest_kv_changes() {
     assert!(dir.path().join("kv-latest.slot").exists());
 
     start(dir.path(), "prod", "a").expect("opened");
-    let archive = Aside::list(dir.path()).expect("listed");
+    let archive = Archive::list(dir.path()).expect("listed");
     let keys: Vec<_> = archive[0].kv.iter().map(|(key, _)| key.as_str()).collect();
     assert_eq!((archive.len(), keys), (1, vec!["b", "flag"]));
 }
@@ -360,7 +363,7 @@ fn interrupted_cluster_change_loses_no_state() {
             let dir = copy_of("a");
             let owner = NodeId::from_name("a");
             let state = StateDir::open(dir.path(), owner).expect("opens");
-            state.write(Slot::Life, &generations("staging").bytes()).expect("written");
+            state.write(Slot::Generations, &generations("staging").bytes()).expect("written");
             let before = files(dir.path());
 
             // Switch clusters and switch back, so that each kind of step is interrupted.
@@ -402,7 +405,7 @@ fn new_archive_does_not_overwrite_earlier_archive() {
     fs::copy(&map, archive).expect("copied");
 
     start(dir.path(), "staging", "a").expect("the node starts");
-    let listed = Aside::list(dir.path()).expect("listed");
+    let listed = Archive::list(dir.path()).expect("listed");
     let kept: Vec<_> =
         listed.iter().map(|archive| (archive.cluster.as_deref(), archive.keys.len())).collect();
     assert_eq!(kept, [(Some("prod"), 21); 2]);
@@ -449,7 +452,7 @@ fn switching_clusters_fails_if_the_new_cluster_cannot_be_recorded() {
 #[test]
 fn full_disk_during_archiving_is_reported_with_remedy() {
     let full = io_error("write", Path::new("life.of-1.slot"), io::ErrorKind::StorageFull.into());
-    let error = StateError::NotLeftAside { former: "shop".to_owned(), source: Box::new(full) }.to_string();
+    let error = StateError::NotArchived { former: "shop".to_owned(), source: Box::new(full) }.to_string();
     assert!(error.starts_with("cannot write life.of-1.slot: "), "{error}");
     assert!(error.ends_with("cluster shop: free some disk space, or start with --cluster shop"), "{error}");
 }

@@ -18,8 +18,15 @@ pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(super) const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 /// The state files that are written first, in this order, because other members may be waiting for the
 /// writes. These files are small and rarely written.
-const URGENT_SLOTS: [Slot; 7] =
-    [Slot::Ballot, Slot::Life, Slot::RegisterUse, Slot::Founders, Slot::Roster, Slot::Lease, Slot::Epoch];
+const URGENT_SLOTS: [Slot; 7] = [
+    Slot::Ballot,
+    Slot::Generations,
+    Slot::RegisterUse,
+    Slot::Founders,
+    Slot::Roster,
+    Slot::Lease,
+    Slot::Epoch,
+];
 /// The number of writes that may overtake a non-urgent write or a retry.
 pub(crate) const OVERTAKES_MAX: u64 = 8;
 

@@ -289,7 +289,7 @@ type WriteResult = (Slot, Result<(), String>);
 #[cfg(unix)]
 fn store_in(dir: &std::path::Path) -> (Store, std::sync::mpsc::Receiver<WriteResult>) {
     let state = StateDir::open(dir, NodeId(1)).expect("opens");
-    for slot in [Slot::Life, Slot::Epoch] {
+    for slot in [Slot::Generations, Slot::Epoch] {
         state.write(slot, b"old").expect("written");
     }
     let (sender, results) = channel();
@@ -320,8 +320,12 @@ fn deleted_files_are_rewritten() {
     assert!(results.recv().is_err(), "reported only once");
     let slots = StateDir::open(&path, NodeId(1)).and_then(|state| state.restore()).expect("readable");
     let slots: Vec<_> = slots.iter().map(|(slot, bytes)| (*slot, bytes.as_slice())).collect();
-    let expected: [(_, &[u8]); 4] =
-        [(Slot::Epoch, b"old"), (Slot::Roster, b"roster"), (Slot::Ballot, b"ballot"), (Slot::Life, b"old")];
+    let expected: [(_, &[u8]); 4] = [
+        (Slot::Epoch, b"old"),
+        (Slot::Roster, b"roster"),
+        (Slot::Ballot, b"ballot"),
+        (Slot::Generations, b"old"),
+    ];
     assert_eq!(slots, expected);
 }
 
@@ -341,7 +345,7 @@ fn directory_taken_over_by_another_process_is_not_written() {
 
     drop(other);
     let other = StateDir::open(&path, NodeId(2)).expect("the lock is free");
-    other.write(Slot::Life, &bruit_core::Generations::default().bytes()).expect("written");
+    other.write(Slot::Generations, &bruit_core::Generations::default().bytes()).expect("written");
     drop(other);
     drop(store);
     assert!(results.recv().is_err(), "reported only once");

@@ -117,14 +117,16 @@ fn classify(notice: &Notice<'_>) -> Classification {
         Notice::RegisterState(RegisterState::Serving) => ("registers", Store, INFO),
         Notice::RegisterState(_) => ("registers", Store, WARN),
         Notice::RegistersReplaced { .. } => ("registers-replaced", Store, WARN),
-        Notice::Standing { standing: QuorumState::Up | QuorumState::Down, .. } => ("standing", Quorum, INFO),
-        Notice::Standing { reason: Reason::NotRunning, .. } => ("standing", Quorum, DEBUG),
-        Notice::Standing { .. } => ("standing", Quorum, WARN),
+        Notice::QuorumState { standing: QuorumState::Up | QuorumState::Down, .. } => {
+            ("standing", Quorum, INFO)
+        }
+        Notice::QuorumState { reason: Reason::NotRunning, .. } => ("standing", Quorum, DEBUG),
+        Notice::QuorumState { .. } => ("standing", Quorum, WARN),
         Notice::NodeStatus { .. } => ("status", Quorum, INFO),
         Notice::Roster { .. } => ("roster", Quorum, INFO),
-        Notice::RosterSleeps { .. } => ("roster-sleeps", Quorum, WARN),
-        Notice::LeftAside { .. } => ("left-aside", Quorum, WARN),
-        Notice::LivesMet { .. } => ("lives-met", Quorum, WARN),
+        Notice::RosterUnverified { .. } => ("roster-sleeps", Quorum, WARN),
+        Notice::Archived { .. } => ("left-aside", Quorum, WARN),
+        Notice::ClustersMerging { .. } => ("lives-met", Quorum, WARN),
         Notice::LeaveEndsQuorum { .. } => ("quorum-ends", Quorum, WARN),
         Notice::Leadership(Leadership::NoQuorum) => ("leader", Election, WARN),
         Notice::Leadership(_) => ("leader", Election, INFO),

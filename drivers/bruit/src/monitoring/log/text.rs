@@ -98,8 +98,8 @@ fn subject(notice: &Notice<'_>) -> (Option<NodeId>, Option<SocketAddr>) {
         | Notice::Response { from: id, .. }
         | Notice::Lost { origin: id, .. }
         | Notice::NodeStatus { id, .. }
-        | Notice::LeftAside { to: id, .. }
-        | Notice::LivesMet { id, .. }
+        | Notice::Archived { to: id, .. }
+        | Notice::ClustersMerging { id, .. }
         | Notice::Shards { state: ShardsState::OtherCount { member: id, .. }, .. }
         | Notice::NoSharedKey { id, .. } => (Some(*id), None),
         _ => (None, None),
@@ -205,7 +205,7 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
 /// Formats the notices about the roster, the leader and locks.
 fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<String> {
     Some(match notice {
-        Notice::Standing { standing, reason } => format!("{standing}: {reason}"),
+        Notice::QuorumState { standing, reason } => format!("{standing}: {reason}"),
         Notice::Leadership(Leadership::Leading { token }) => {
             format!("this member is the leader, with token {token}")
         }
@@ -233,7 +233,7 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
             let suffix = if *overruled { suffix } else { "" };
             format!("adopted roster version {version}{suffix}")
         }
-        Notice::RosterSleeps { tally, missing } => {
+        Notice::RosterUnverified { tally, missing } => {
             let missing: Vec<_> = missing.iter().map(|name| harmless(name)).collect();
             format!(
                 "the stored roster is unverified until its voters return: {} of {} are back; missing: {}",
@@ -242,7 +242,7 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
                 missing.join(", ")
             )
         }
-        Notice::LeftAside { keys, to, .. } => {
+        Notice::Archived { keys, to, .. } => {
             let map = match keys {
                 0 => String::new(),
                 1 => " and 1 key".to_owned(),
@@ -262,7 +262,7 @@ fn quorum_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<
                 label(*to)
             )
         }
-        Notice::LivesMet { id, .. } => {
+        Notice::ClustersMerging { id, .. } => {
             format!(
                 "two clusters with this name are merging: {} joined with a different roster, and adopts this \
                  member's roster. The KV stores merge, and the later write of each key wins; to keep clusters \

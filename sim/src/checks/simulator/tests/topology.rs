@@ -98,7 +98,7 @@ fn spoofer_responds_to_peers_only_when_configured_to() {
         let forged = std::rc::Rc::default();
         sim.check(SpoofedDatagramCounter(std::rc::Rc::clone(&forged)));
 
-        sim.apply(Op::Thief { node: Index(1), lasts: 5 * SECOND, answers }).expect("no check fails");
+        sim.apply(Op::Spoof { node: Index(1), lasts: 5 * SECOND, answers }).expect("no check fails");
         sim.run_for(10 * SECOND).expect("no check fails");
         assert_eq!(sim.applied().forged, u64::from(forged.get()));
         forged.get()

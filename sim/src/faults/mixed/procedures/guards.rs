@@ -35,7 +35,10 @@ impl Builder {
     }
 
     fn cut_for(&mut self, at: Duration, cut: Partition, lasts: Duration) {
-        self.act(at, Op::Cut { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None });
+        self.act(
+            at,
+            Op::Partition { cut, in_flight: InFlight::Drop, flap: None, lasts: Some(lasts), gray: None },
+        );
     }
 
     /// Stops the first voter if the stop check approves. Before that, other voters lose their idle disks or

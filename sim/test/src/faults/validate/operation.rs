@@ -14,7 +14,7 @@ use bruit_core::limits::{
 use super::network;
 use super::range::{NODES_MAX, at_most, duration_at_most, duration_in, length_in, out_of_range};
 use crate::kernel::{Op, RegisterAction};
-use crate::network::{CutId, NETWORKS_MAX};
+use crate::network::{NETWORKS_MAX, PartitionId};
 
 /// The maximum count and total size of the messages that one operation generates at once.
 const BURST_COUNT_MAX: usize = 1_000_000;
@@ -71,9 +71,11 @@ fn validate_nesting(op: &Op) -> Result<(), &'static str> {
 fn validate_fault(op: &Op) -> Result<(), String> {
     match op {
         Op::Network { network } => network::validate(network),
-        Op::Cut { gray: Some(gray), .. } => network::validate_probability("gray.loss_ppm", gray.loss_ppm),
-        Op::Heal { cut: CutId(0) } => out_of_range("cut", 0, "at least 1"),
-        Op::Face { network, .. } => at_most("network", *network, NETWORKS_MAX.into()),
+        Op::Partition { gray: Some(gray), .. } => {
+            network::validate_probability("gray.loss_ppm", gray.loss_ppm)
+        }
+        Op::Heal { cut: PartitionId(0) } => out_of_range("cut", 0, "at least 1"),
+        Op::Interface { network, .. } => at_most("network", *network, NETWORKS_MAX.into()),
         Op::LinkRate { kbit: 1.., queue_bytes: 0, .. } => out_of_range("queue_bytes", 0, "at least 1"),
         Op::EventCost { cost, .. } => duration_at_most("cost", *cost, Op::EVENT_COST_MAX),
         Op::ClockRate { ppm: ppm @ ..DRIFT_PPM_MIN, .. } => {

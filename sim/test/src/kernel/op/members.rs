@@ -27,10 +27,10 @@ impl Op {
     pub(crate) fn required_processes(&self) -> Vec<Index> {
         match self {
             Self::Voters { node, .. } => vec![*node],
-            Self::Cut { .. }
+            Self::Partition { .. }
             | Self::BreakLink { .. }
             | Self::Network { .. }
-            | Self::Thief { .. }
+            | Self::Spoof { .. }
             | Self::WithoutCoordination { .. }
             | Self::SetFor { .. }
             | Self::CrashAtWrite { .. }
@@ -73,11 +73,11 @@ impl Op {
             | Self::Query { node, .. }
             | Self::Roster { node, .. }
             | Self::Command { node, .. }
-            | Self::Slip { node }
+            | Self::Readdress { node }
             | Self::Rotate { node, .. }
-            | Self::Translate { node, .. }
+            | Self::Nat { node, .. }
             | Self::Request { node, .. }
-            | Self::Thief { node, .. }
+            | Self::Spoof { node, .. }
             | Self::ToggleLock { node, .. }
             | Self::Register { node, .. }
             | Self::ShardWeight { node, .. }
@@ -103,11 +103,11 @@ impl Op {
             | Self::SetFor { nodes, .. }
             | Self::SetLease { nodes, .. }
             | Self::CrashAtWrite { nodes, .. }
-            | Self::Face { nodes, .. }
+            | Self::Interface { nodes, .. }
             | Self::Service { nodes }
             | Self::Learn { nodes } => retain_in_group(nodes, visit),
             Self::QueryTo { node, to, .. } => visit(node) && retain_in_group(to, visit),
-            Self::Cut { cut, .. } => retain_in_partition(cut, visit),
+            Self::Partition { cut, .. } => retain_in_partition(cut, visit),
             Self::AwaitLeader { then, .. } => then.retain_members(visit),
             Self::Arrive { through, former } => {
                 retain_in_group(through, visit);

@@ -57,8 +57,8 @@ impl Op {
     pub(crate) const fn affects_startup(&self) -> bool {
         matches!(
             self,
-            Self::Face { .. }
-                | Self::Translate { .. }
+            Self::Interface { .. }
+                | Self::Nat { .. }
                 | Self::Service { .. }
                 | Self::Learn { .. }
                 | Self::KeyFile { .. }

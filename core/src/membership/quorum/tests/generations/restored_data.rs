@@ -275,7 +275,7 @@ fn a_new_generation_is_stored_only_after_the_restored_data_is_gone() {
         lan.merge_through(4);
         assert_eq!(lan.notices_of(4, as_archived).len(), 1);
 
-        let has_generation = |lan: &Lan| lan.disk(4).iter().any(|(slot, _)| *slot == Slot::Life);
+        let has_generation = |lan: &Lan| lan.disk(4).iter().any(|(slot, _)| *slot == Slot::Generations);
         assert!(!has_generation(&lan), "{slot:?}");
         let write = lan.stored.iter().rfind(|write| (write.0, write.1) == (4, slot));
         let serial = write.expect("the slot was rewritten").2;

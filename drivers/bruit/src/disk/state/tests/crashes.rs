@@ -67,7 +67,7 @@ impl Workload {
 
     fn live(&mut self, path: &Path) -> Option<()> {
         let mut process = self.start(path, CLUSTER)?;
-        self.write(&mut process, Slot::Life, owner_record(0))?;
+        self.write(&mut process, Slot::Generations, owner_record(0))?;
         self.commit(&mut process, 4)?;
         self.snapshot(&mut process)?;
         self.commit(&mut process, 8)?;
@@ -128,7 +128,7 @@ impl Workload {
 
     fn write_other_slots(&mut self, process: &mut Process, version: u8) -> Option<()> {
         for &slot in Slot::ALL.iter().filter(|slot| !REGISTER_SLOTS.contains(slot)) {
-            let content = if slot == Slot::Life { owner_record(version) } else { vec![version; 100] };
+            let content = if slot == Slot::Generations { owner_record(version) } else { vec![version; 100] };
             self.write(process, slot, content)?;
         }
         Some(())
@@ -158,7 +158,7 @@ impl Workload {
 
     /// Returns whether a slot has its acknowledged content, or that of the write in flight.
     fn allows(&self, slot: Slot, content: Option<&Vec<u8>>) -> bool {
-        let first_owner = (slot == Slot::Life).then(|| owner_record(0));
+        let first_owner = (slot == Slot::Generations).then(|| owner_record(0));
         content == self.acknowledged.get(&slot).or(first_owner.as_ref())
             || self.in_flight.as_ref().is_some_and(|write| write.0 == slot && Some(&write.1) == content)
     }
@@ -349,7 +349,7 @@ fn a_failed_write_leaves_only_the_old_file() {
 
     let after_create = disk.state().operations + 1;
     disk.state().failure = Some((after_create..after_create + 1, ErrorKind::StorageFull));
-    assert!(dir.write(Slot::Life, b"new").is_err_and(|error| error.is_full_disk()));
+    assert!(dir.write(Slot::Generations, b"new").is_err_and(|error| error.is_full_disk()));
     assert!(!dir.fs.exists(Path::new("life.new")));
     assert_eq!(dir.restore().expect("readable"), restored.slots);
 }

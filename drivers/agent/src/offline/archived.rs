@@ -4,7 +4,7 @@
 use std::io::{IsTerminal, Write, stdout};
 use std::path::Path;
 
-use bruit::internal::state::Aside;
+use bruit::internal::state::Archive;
 use serde_json::{Value, json};
 
 use crate::base::bytes::Bytes;
@@ -66,10 +66,10 @@ pub(crate) fn export_registers(state: &Path, tag: &str) -> Result<(), Failure> {
 }
 
 /// Returns the archives with this cluster name or tag, or all archives.
-fn select(state: &Path, cluster: Option<&str>) -> Result<Vec<Aside>, Failure> {
-    let mut archives = Aside::list(state).map_err(Failure::refused)?;
+fn select(state: &Path, cluster: Option<&str>) -> Result<Vec<Archive>, Failure> {
+    let mut archives = Archive::list(state).map_err(Failure::refused)?;
     if let Some(wanted) = cluster {
-        let is_wanted = |aside: &Aside| aside.mark == wanted || aside.cluster.as_deref() == Some(wanted);
+        let is_wanted = |aside: &Archive| aside.mark == wanted || aside.cluster.as_deref() == Some(wanted);
         let labels = archives.iter().map(label).collect::<Vec<_>>().join(", ");
         archives.retain(is_wanted);
         if archives.is_empty() {
@@ -86,9 +86,9 @@ fn select(state: &Path, cluster: Option<&str>) -> Result<Vec<Aside>, Failure> {
 }
 
 /// Prints the value of a key: escaped on a terminal, and as raw bytes otherwise.
-fn print_value(archives: &[Aside], key: &str, json: bool) -> Result<(), Failure> {
+fn print_value(archives: &[Archive], key: &str, json: bool) -> Result<(), Failure> {
     let value_in = |aside| Some((aside, value_of(aside, key)?));
-    let found: Vec<(&Aside, &[u8])> = archives.iter().filter_map(value_in).collect();
+    let found: Vec<(&Archive, &[u8])> = archives.iter().filter_map(value_in).collect();
     let [(_, bytes)] = found.as_slice() else {
         let labels = found.iter().map(|(aside, _)| label(aside)).collect::<Vec<_>>().join(", ");
         return Err(Failure::Refused(if labels.is_empty() {
@@ -109,19 +109,19 @@ fn print_value(archives: &[Aside], key: &str, json: bool) -> Result<(), Failure>
     Ok(())
 }
 
-fn value_of<'a>(aside: &'a Aside, key: &str) -> Option<&'a [u8]> {
+fn value_of<'a>(aside: &'a Archive, key: &str) -> Option<&'a [u8]> {
     let in_map = aside.keys.iter().position(|known| known == key).and_then(|index| aside.values.get(index));
     let in_kv = || aside.kv.iter().find(|(known, _)| known == key).map(|(_, value)| value);
     in_map.or_else(in_kv).map(Vec::as_slice)
 }
 
 /// Returns the `--cluster` argument that selects this archive.
-fn label(aside: &Aside) -> String {
+fn label(aside: &Archive) -> String {
     harmless(aside.cluster.as_ref().unwrap_or(&aside.mark))
 }
 
-fn text(aside: &Aside) -> String {
-    let Aside { mark, cluster, roster, keys, kv, registers, damaged, .. } = aside;
+fn text(aside: &Archive) -> String {
+    let Archive { mark, cluster, roster, keys, kv, registers, damaged, .. } = aside;
     let mut text = match cluster {
         Some(cluster) => format!("{ARCHIVE_HEADING_PREFIX}{mark}: of cluster {}\n", harmless(cluster)),
         None => format!("{ARCHIVE_HEADING_PREFIX}{mark}\n"),
@@ -155,7 +155,7 @@ fn text(aside: &Aside) -> String {
     text
 }
 
-fn to_json(aside: &Aside) -> Value {
+fn to_json(aside: &Archive) -> Value {
     json!({
         "mark": aside.mark,
         "cluster": aside.cluster,

@@ -25,10 +25,9 @@ use super::{StateError, io_error};
 /// cluster's first roster is created.
 ///
 /// A copy of the registers that was replaced or damaged is an archive of its own.
-#[doc(alias = "Archived", alias = "Archive")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Aside {
+pub struct Archive {
     /// The tag in the archive's file names: `of-` followed by a cluster's tag, or `life-` followed by a
     /// generation's id. A copy of the registers has `replaced-N`, `damaged` or `damaged.N`.
     pub mark: String,
@@ -48,7 +47,7 @@ pub struct Aside {
     pub damaged: Vec<PathBuf>,
 }
 
-impl Aside {
+impl Archive {
     /// Lists the archives in a state directory. It is safe to call while an agent uses the directory.
     ///
     /// # Errors
@@ -192,7 +191,7 @@ impl StateDir {
 fn cluster(fs: &dyn FileSystem, dir: &Path, mark: &str) -> Option<String> {
     // Further archives of the same cluster have a number after the tag.
     let first = mark.split('.').next().unwrap_or(mark);
-    let owner_files = [archive_path(dir, Slot::Life, first), dir.join(Slot::Life.file_name())];
+    let owner_files = [archive_path(dir, Slot::Generations, first), dir.join(Slot::Generations.file_name())];
     let clusters = owner_files
         .iter()
         .filter_map(|file| read_generations(fs, file).ok()?)
