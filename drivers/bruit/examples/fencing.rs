@@ -1,4 +1,4 @@
-//! Fences off writes from a stale leader: `cargo run -p bruit-udp --example fencing`.
+//! Fences off writes from a stale leader: `cargo run -p bruit --example fencing`.
 
 use core::error::Error;
 use core::time::Duration;

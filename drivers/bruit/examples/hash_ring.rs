@@ -1,4 +1,4 @@
-//! Distributes keys over the live members: `cargo run -p bruit-udp --example hash_ring`.
+//! Distributes keys over the live members: `cargo run -p bruit --example hash_ring`.
 
 use core::error::Error;
 use core::time::Duration;

@@ -1,4 +1,4 @@
-//! A feature-flag service: `cargo run -p bruit-udp --example flags -- NAME ADDR [SEED]...`. Start several
+//! A feature-flag service: `cargo run -p bruit --example flags -- NAME ADDR [SEED]...`. Start several
 //! members, and type `dark-mode on` into one of them.
 
 mod service;
