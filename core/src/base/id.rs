@@ -242,7 +242,7 @@ impl fmt::Display for Version {
 /// A named piece of durable state.
 ///
 /// The driver stores the latest bytes of each slot, and passes them back in
-/// [`Boot::restored`](crate::Boot::restored) at the next start (rule G2).
+/// [`Boot::slot`](crate::Boot::slot) at the next start (rule G2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Slot {

@@ -96,7 +96,7 @@ impl KvSummary {
 ///
 /// The receiver takes the target's address from its own table, so that a request cannot direct traffic at a
 /// victim (rule F6). If the target is unknown, the receiver sends a [`Nack`]. The receiver ignores requests
-/// while [`RELAYS_MAX`](crate::base::limits::RELAYS_MAX) indirect probes are in flight.
+/// while `RELAYS_MAX` indirect probes are in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PingReq {
     /// The sequence number, which the response echoes.

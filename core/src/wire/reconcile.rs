@@ -115,7 +115,7 @@ impl KeyRange {
 /// - an [`Items`] list, if the receiver has few items there;
 /// - otherwise, a deeper [`Compare`].
 ///
-/// The response is limited by `credit`, and by [`CREDIT_MAX`](crate::base::limits::CREDIT_MAX) per interval.
+/// The response is limited by `credit`, and by `CREDIT_MAX` per interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compare<'a> {
     /// The table: 0 members, 1 map versions, 2 high-water marks, 3 the KV store, 4 the KV store including

@@ -20,11 +20,11 @@
 //! | Spread work over the members, with one owner per shard | [`Bruit::spawn_shards`], [`ShardSet`] |
 //! | Send a request to the owner of a key | [`ShardTasks::request`], [`Shard::next_request`] |
 //! | Keep a checkpoint or a counter, with compare-and-set | [`Bruit::registers`], [`Shard::registers`] |
-//! | Choose members for a key (consistent hashing) | [`View::owners`], [`View::placement`] |
+//! | Choose members for a key (consistent hashing) | [`View::owners`](membership::View::owners), [`View::placement`](membership::View::placement) |
 //! | Encrypt traffic and rotate keys | [`Builder::keyring`], [`Bruit::rotate_keys`] |
 //! | Keep state across restarts | [`Builder::state_dir`] |
 //! | Run a member in your own event loop | [`Builder::host`], [`host::Host`], [`host::App`] |
-//! | Use another transport, or test without a network | [`Builder::socket`], [`MemoryNetwork`] |
+//! | Use another transport, or test without a network | [`Builder::socket`], [`transport::MemoryNetwork`] |
 //! | Serve a readiness probe or metrics | [`Bruit::readiness`], [`Bruit::metrics`] |
 //! | Change the voters or recover the registers, from any member | [`Bruit::admin`] |
 //! | Exit when the member has stopped | [`Bruit::stopped`] |
@@ -49,6 +49,7 @@
     not(all(feature = "udp", feature = "tokio")),
     allow(
         dead_code,
+        unreachable_pub,
         unused_imports,
         unused_macros,
         reason = "each driver uses only a part of the shared code"

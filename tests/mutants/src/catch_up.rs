@@ -46,7 +46,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-response-has-twelve-long-messages",
         checks: &["C8"],
-        patches: &[("core/src/data/broadcast/repair/serve.rs", "let mut budget = FragmentBudget::FULL;", "let mut budget = FragmentBudget { fragments: 0, ..FragmentBudget::FULL };")],
+        patches: &[(
+            "core/src/data/broadcast/repair/serve.rs",
+            "let mut budget = FragmentBudget::FULL;",
+            "let mut budget = FragmentBudget { fragments: 0, ..FragmentBudget::FULL };",
+        )],
         by: By::Scenario("catch_up::repair_of_long_messages_outruns_their_eviction"),
     },
     Mutant {

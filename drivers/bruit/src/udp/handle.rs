@@ -33,8 +33,8 @@ use crate::udp::wake::{ThreadWakeUp, wait};
 /// other members treat the node as crashed.
 ///
 /// The methods that take a timeout wait for the network or the disk, and so do [`stop`](Self::stop),
-/// [`stopped`](Self::stopped), [`ping`](Self::ping), [`schedules`](Self::schedules),
-/// [`rotate_keys`](Self::rotate_keys) and [`change_roster`](Self::change_roster). All others only lock the node
+/// [`stopped`](Self::stopped), [`ping`](Self::ping), [`schedules`](Self::schedules) and
+/// [`rotate_keys`](Self::rotate_keys). All others only lock the node
 /// briefly.
 ///
 /// The methods are grouped by topic: [creating a node](#creating-a-node), [tasks](#tasks), [joining and

@@ -4,8 +4,8 @@ use std::error::Error;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bruit::{Bruit, Config};
 use bruit::errors::Rejected;
+use bruit::{Bruit, Config};
 
 use crate::Options;
 use crate::process::{Meter, Spent, answer, asked};
