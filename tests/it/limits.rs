@@ -109,7 +109,7 @@ const COVERAGE: &[(&str, Coverage)] = &[
 ];
 
 /// Limits that `limits.rs` does not list.
-const OTHER_LIMITS: [&str; 1] = ["store.kv_grace"];
+const OTHER_LIMITS: [&str; 2] = ["store.kv_grace", "SENDERS_MIN"];
 
 fn path(relative: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(relative)
