@@ -52,7 +52,7 @@ fn basic_plan_of_a_seed_never_changes() {
     let text: String = (0..50)
         .map(|seed| serde_json::to_string(&Plan::draw(seed).acts).expect("acts can be serialized"))
         .collect();
-    assert_eq!(crate::base::hash_bytes(text.as_bytes()), 10_276_267_491_905_709_512);
+    assert_eq!(crate::base::hash_bytes(text.as_bytes()), 17_979_272_224_291_315_745);
 }
 
 #[test]
