@@ -291,6 +291,13 @@ fn archived_state_is_selected_by_cluster_name() {
         a.cli_ok(&["put", &format!("only-{cluster}"), "x"]);
         a.signal("TERM");
         assert_eq!(a.wait_exit(), Some(0));
+
+        // Releases before 0.2 archived the state like this, at a start in another cluster.
+        let tag = bruit::core::wire::cluster_tag(cluster);
+        for name in ["life", "roster", "map"] {
+            let file = |suffix: &str| dir.path().join("a").join(format!("{name}.{suffix}"));
+            std::fs::rename(file("slot"), file(&format!("of-{tag:016x}.slot"))).expect("renamed");
+        }
     }
 
     let a = Agent::start_with(dir.path(), "a", &[], &["--cluster", "prod"], "");

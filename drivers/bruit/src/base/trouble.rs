@@ -109,7 +109,7 @@ pub enum Trouble {
         /// The new segment file.
         path: PathBuf,
     },
-    /// The state directory belongs to another cluster, so its roster and member map were archived.
+    /// The member has returned to a cluster whose state was archived, so the directory's other state was archived.
     ///
     /// The archived state is restored when the member starts in the other cluster again. See
     /// [`Archive`](crate::disk::state::Archive).

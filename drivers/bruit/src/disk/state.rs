@@ -106,6 +106,15 @@ pub enum StateError {
         /// The name of the starting member.
         name: String,
     },
+    /// The directory has the roster, keys or registers of a cluster with a different name.
+    OtherCluster {
+        /// The directory.
+        dir: PathBuf,
+        /// The cluster that the directory belongs to.
+        former: String,
+        /// The cluster of the starting member.
+        cluster: String,
+    },
     /// Files were deleted from the directory while the member was running. They have been rewritten.
     Removed {
         /// The directory.
@@ -162,6 +171,12 @@ impl fmt::Display for StateError {
                 f,
                 "the directory {} belongs to a member other than {name}. If the host name has changed, \
                  start once with --name and the previous name",
+                dir.display()
+            ),
+            Self::OtherCluster { dir, former, cluster } => write!(
+                f,
+                "the directory {} has the state of the cluster {former}, not of {cluster}. Start with --cluster \
+                 {former}, or give this member an empty directory to move it to {cluster}",
                 dir.display()
             ),
             Self::Removed { dir, files } => write!(

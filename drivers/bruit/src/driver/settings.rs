@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn starting_in_another_cluster_archives_the_stored_state() {
+    fn start_in_another_cluster_is_refused() {
         let dir = tempfile::tempdir().expect("a directory");
         let persistent = Settings { name: "a".to_owned(), id: NodeId::from_name("a"), ..settings() };
         let persistent = Settings { state_dir: Some(dir.path().to_owned()), ..persistent };
@@ -257,14 +257,8 @@ mod tests {
         drop(started);
 
         let other_cluster = Settings { config: Config::local("prod"), ..persistent };
-        let mut started = other_cluster.start(None).expect("starts");
-        let notice = started.notices.try_recv();
-        assert!(
-            matches!(notice, Some(DriverNotice::Trouble(Trouble::Archived { keys: 21, .. }))),
-            "{notice:?}"
-        );
-        let node = started.driver.node();
-        assert_eq!((node.quorum().roster(), node.store().keys("").len()), (None, 0));
+        let error = other_cluster.start(None).expect_err("refused").to_string();
+        assert!(error.contains("not of prod. Start with --cluster "), "{error}");
     }
 
     #[test]

@@ -61,24 +61,27 @@ impl Archive {
 
     /// Reads the archived files whose names contain the tag `mark`.
     pub(super) fn read(fs: &dyn FileSystem, dir: &Path, mark: &str) -> Self {
-        let mut aside = Self { mark: mark.to_owned(), cluster: cluster(fs, dir, mark), ..Self::default() };
-        let mut keys = MergedKv::default();
+        let mut archive = Self { mark: mark.to_owned(), cluster: cluster(fs, dir, mark), ..Self::default() };
 
-        aside.add_registers(fs, dir);
-        if !is_cluster_archive(mark) {
-            return aside;
+        archive.add_registers(fs, dir);
+        if is_cluster_archive(mark) {
+            archive.add_roster_and_keys(fs, |slot| archive_path(dir, slot, mark));
         }
+        archive
+    }
 
+    /// Reads the roster, the member map and the KV store from the files that `path_of` names.
+    pub(super) fn add_roster_and_keys(&mut self, fs: &dyn FileSystem, path_of: impl Fn(Slot) -> PathBuf) {
+        let mut keys = MergedKv::default();
         for slot in CLUSTER_SLOTS.into_iter().filter(|slot| !REGISTER_SLOTS.contains(slot)) {
-            let path = archive_path(dir, slot, mark);
+            let path = path_of(slot);
             let Ok(Some(bytes)) = fs.read(&path) else { continue };
-            if aside.add(slot, &bytes, &mut keys).is_none() {
-                aside.damaged.push(path);
+            if self.add(slot, &bytes, &mut keys).is_none() {
+                self.damaged.push(path);
             }
         }
 
-        aside.kv = keys.latest.into_iter().filter_map(|(key, (_, value))| Some((key, value?))).collect();
-        aside
+        self.kv = keys.latest.into_iter().filter_map(|(key, (_, value))| Some((key, value?))).collect();
     }
 
     fn add_registers(&mut self, fs: &dyn FileSystem, dir: &Path) {

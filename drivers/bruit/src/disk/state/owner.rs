@@ -1,8 +1,11 @@
 //! Tracks which member and cluster a state directory belongs to.
 //!
 //! `life.slot` records both. The roster, the member map, the KV store and the registers belong to one
-//! cluster. If the member starts in a different cluster, they are archived under their cluster's tag, and
-//! restored when it starts in that cluster again. All other slots are valid in any cluster.
+//! cluster, and all other slots are valid in any cluster. Another cluster name is most likely a mistake, so a
+//! member refuses a directory that has such state.
+//!
+//! Releases before 0.2 archived that state under their cluster's tag instead. A start under the name of such
+//! an archive restores it, and archives the present state in turn:
 //!
 //! ```text
 //! roster.slot ─► roster.of-TAG.slot      life.slot names      roster.of-TAG2.slot ─► roster.slot
@@ -69,6 +72,7 @@ impl StateDir {
     /// Assigns the directory to this cluster and member, and reads their stored slots.
     pub(crate) fn take_over(&mut self, cluster: &str, name: &str) -> Result<Restored, StateError> {
         let mut damaged = self.move_damaged().map_err(|error| self.with_owner_name(error, name))?;
+        self.check_cluster(cluster)?;
         self.register_repair = Repair::plan(self)?;
         let mut restored = self.migrate(cluster, name)?;
 
@@ -85,6 +89,26 @@ impl StateDir {
 
         damaged.extend(self.register_repair.reports(self));
         Ok(Restored { damaged, ..restored })
+    }
+
+    /// Fails if a start in `cluster` would take another cluster's state out of service, and restore nothing.
+    fn check_cluster(&self, cluster: &str) -> Result<(), StateError> {
+        let recorded = self.generations()?.map(|generations| generations.cluster);
+        let Some(former) = recorded.filter(|former| is_other_cluster(former, cluster)) else { return Ok(()) };
+
+        let mut archived = CLUSTER_SLOTS.into_iter().chain([Slot::Generations]);
+        let has_archive = archived.any(|slot| self.fs.exists(&self.archive(slot, cluster)));
+        if has_archive || !self.has_cluster_state() {
+            return Ok(());
+        }
+        Err(StateError::OtherCluster { dir: self.path.clone(), former, cluster: cluster.to_owned() })
+    }
+
+    /// Returns whether the directory has a roster, keys or registers. A file that cannot be read may have them.
+    fn has_cluster_state(&self) -> bool {
+        let mut state = Archive::default();
+        state.add_roster_and_keys(&*self.fs, |slot| self.file(slot));
+        state != Archive::default() || self.fs.exists(&self.file(Slot::Registers))
     }
 
     fn repair_registers(&mut self) -> Result<(), StateError> {

@@ -231,6 +231,29 @@ fn start(dir: &Path, cluster: &str, name: &str) -> Result<Restored, StateError> 
     StateDir::open(dir, NodeId::from_name(name))?.take_over(cluster, name)
 }
 
+/// Returns the name and the bytes of the file that starts an archive of `cluster`, which has nothing else yet.
+fn empty_archive(owner: NodeId, cluster: &str) -> (PathBuf, Vec<u8>) {
+    let tag = archive_names::cluster_archive_tag(cluster);
+    let record = Generations { cluster: cluster.to_owned(), name: "a".to_owned(), ..Generations::default() };
+    (
+        archive_names::archive_path(Path::new(""), Slot::Generations, &tag),
+        state_file::encode(owner, Slot::Generations, &record.bytes()),
+    )
+}
+
+/// Lets the member `a` return to `cluster`, as if it had been there under a release before 0.2.
+fn add_empty_archive(dir: &Path, cluster: &str) {
+    let (name, bytes) = empty_archive(NodeId::from_name("a"), cluster);
+    if !dir.join(&name).exists() {
+        fs::write(dir.join(name), bytes).expect("written");
+    }
+}
+
+fn return_to(dir: &Path, cluster: &str) -> Result<Restored, StateError> {
+    add_empty_archive(dir, cluster);
+    start(dir, cluster, "a")
+}
+
 /// Returns the contents of all state files except the one that records the directory's owner.
 fn contents(restored: &Restored) -> Vec<(Slot, Vec<u8>)> {
     restored.slots.iter().filter(|(slot, _)| *slot != Slot::Generations).cloned().collect()
@@ -270,11 +293,39 @@ fn member_map_of_release_0_1_0_is_readable() {
 }
 
 #[test]
+fn directory_with_a_roster_or_keys_is_refused_in_another_cluster() {
+    for (removed, is_refused) in [
+        (&[][..], true),
+        (&["roster.slot"], true),
+        (&["map.slot"], true),
+        (&["roster.slot", "map.slot"], false),
+    ] {
+        let dir = copy_of("a");
+        start(dir.path(), "orders", "a").expect("the node starts");
+        for name in removed {
+            fs::remove_file(dir.path().join(name)).expect("removed");
+        }
+        let before = files(dir.path());
+
+        let result = start(dir.path(), "order", "a");
+        assert_eq!(result.is_err(), is_refused, "without {removed:?}");
+        if let Err(error) = result {
+            let text = error.to_string();
+            assert!(
+                text.contains("of the cluster orders, not of order. Start with --cluster orders, or"),
+                "{text}"
+            );
+            assert_eq!(files(dir.path()), before, "nothing is touched");
+        }
+    }
+}
+
+#[test]
 fn returning_to_a_former_cluster_restores_its_archived_state() {
     let dir = copy_of("a");
     let staging = start(dir.path(), "staging", "a").expect("opened");
 
-    let prod = start(dir.path(), "prod", "a").expect("opened");
+    let prod = return_to(dir.path(), "prod").expect("opened");
     let slots: Vec<Slot> = contents(&prod).into_iter().map(|(slot, _)| slot).collect();
     assert_eq!(slots, [Slot::Epoch, Slot::SeenSet, Slot::Ballot], "cluster-independent slots stay");
     let report = prod.archive_report.expect("a report").to_string();
@@ -341,8 +392,9 @@ fn archive_includes_latest_kv_changes() {
     }
     drop(state);
     assert!(dir.path().join("kv-latest.slot").exists());
+    start(dir.path(), "prod", "a").expect_err("the KV store belongs to another cluster");
 
-    start(dir.path(), "prod", "a").expect("opened");
+    return_to(dir.path(), "prod").expect("opened");
     let archive = Archive::list(dir.path()).expect("listed");
     let keys: Vec<_> = archive[0].kv.iter().map(|(key, _)| key.as_str()).collect();
     assert_eq!((archive.len(), keys), (1, vec!["b", "flag"]));
@@ -377,7 +429,7 @@ fn interrupted_cluster_change_loses_no_state() {
             drop(migration);
             drop(state);
 
-            start(dir.path(), next, "a").expect("the node starts");
+            return_to(dir.path(), next).expect("the node starts");
             let returned = start(dir.path(), "staging", "a").expect("the node starts");
             assert_eq!(files(dir.path()), before, "interrupted after {steps} steps, then {next}");
             assert_eq!(returned.slots.len(), 6);
@@ -395,7 +447,7 @@ fn interrupted_cluster_change_loses_no_state() {
 fn new_archive_does_not_overwrite_earlier_archive() {
     let dir = copy_of("a");
     start(dir.path(), "staging", "a").expect("the node starts");
-    start(dir.path(), "prod", "a").expect("the node starts");
+    return_to(dir.path(), "prod").expect("the node starts");
 
     // Simulate an earlier release that kept using the directory while it was assigned to `prod`.
     let map = dir.path().join("map.slot");
@@ -438,7 +490,7 @@ fn switching_clusters_fails_if_the_new_cluster_cannot_be_recorded() {
     fs::remove_dir(dir.path().join("life.new")).expect("removed");
     start(dir.path(), "fixture", "a").expect("the node starts");
     fs::create_dir(dir.path().join("life.new")).expect("created");
-    let error = start(dir.path(), "prod", "a").expect_err("a cluster change must record the owner");
+    let error = return_to(dir.path(), "prod").expect_err("a cluster change must record the owner");
     let text = error.to_string();
     assert!(
         text.contains("comes from cluster fixture") && text.ends_with("start with --cluster fixture"),

@@ -13,7 +13,7 @@ use bruit_core::{Generation, Generations, NodeId, Slot, state_file};
 use super::fake_disk::{FakeDisk, Files, Rng, SECTOR_BYTES};
 use crate::base::trouble::Trouble;
 use crate::disk::state::archive_names::{REGISTER_FILES, WAL_FILE};
-use crate::disk::state::{REGISTER_SLOTS, RegisterWriter, Restored, StateDir, StateError};
+use crate::disk::state::{REGISTER_SLOTS, RegisterWriter, Restored, SpaceBudget, StateDir, StateError};
 
 const OWNER: NodeId = NodeId(1);
 const CLUSTER: &str = "home";
@@ -92,6 +92,8 @@ impl Workload {
         self.write_other_slots(&mut process, 2)?;
         self.commit(&mut process, 3)?;
 
+        let (name, bytes) = super::empty_archive(OWNER, "other");
+        self.retry(|| process.0.replace(&path.join(&name), &bytes, SpaceBudget::All))?;
         drop(process);
         self.start(path, "other")?;
         self.start(path, CLUSTER).map(drop)
