@@ -70,7 +70,7 @@ exemptions! {
         /// The same, but a copy survives at a member that the leader does not know.
         SecondTable: "one of them, or a member that they reach, has kept its directory since the first write",
         /// A replica has restarted from a backup, and trusts it.
-        TrustedRestore: "bruit therefore trusts old register files, which can lose acknowledged writes",
+        TrustedRestore: "trusts those of a snapshot, which can lose acknowledged writes",
         /// All members of a former replica set have returned with old disks.
         FormerReplicaSet: "all voters of an earlier roster return from backups of that time",
         /// A spoofer has responded in place of a register leader or replica.

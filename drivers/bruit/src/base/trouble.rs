@@ -124,6 +124,12 @@ pub enum Trouble {
         /// The number of archived keys.
         keys: usize,
     },
+    /// The state directory is a copy, such as a restored backup. Its registers count towards a majority only once
+    /// the other voters have checked them, and its saved votes and remembered members were discarded.
+    Copied {
+        /// The directory.
+        dir: PathBuf,
+    },
     /// The node rejected the list of voters, for example because a name is too long. It runs without the
     /// list.
     VotersRefused(Rejected),
@@ -272,6 +278,12 @@ impl fmt::Display for Trouble {
                 )?;
                 if kept == path { Ok(()) } else { write!(f, ". The file is kept as {}", kept.display()) }
             }
+            Self::Copied { dir } => write!(
+                f,
+                "{} is a copy or a restored backup, so this member relies on its seeds, and any registers in it \
+                 count only once the other voters have checked them",
+                dir.display()
+            ),
             Self::JournalAgain { path } => {
                 write!(
                     f,

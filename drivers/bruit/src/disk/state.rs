@@ -28,6 +28,7 @@ use register_repair::Repair;
 mod app_files;
 mod archive;
 mod archive_names;
+mod copies;
 mod damaged;
 mod file;
 mod file_system;
@@ -217,8 +218,8 @@ impl StateError {
 ///
 /// Besides one file per slot, the directory has the file `lock`, which names the process that used it last.
 /// Without that file, the locks and shards of a crashed process move only when they have expired. `life.slot`
-/// names the cluster and the member, and the agent keeps changed tags in `tags.json`. A running member
-/// recreates deleted files within seconds. A file in a newer format is rejected.
+/// names the cluster and the member, `identity` reveals a copy of the directory, and the agent keeps changed
+/// tags in `tags.json`. A running member recreates deleted files within seconds. A file in a newer format is rejected.
 ///
 /// A member starts on a full or read-only disk if it has used the directory in this cluster before. It fails
 /// if the wall clock is then earlier than the previous start, because an epoch could be reused.

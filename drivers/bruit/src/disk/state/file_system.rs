@@ -18,6 +18,9 @@ pub(super) trait FileSystem: fmt::Debug + Send + Sync + RefUnwindSafe {
     /// Opens a file for reading. It stays readable after its name is removed.
     fn hold(&self, path: &Path) -> io::Result<Box<dyn HeldFile>>;
 
+    /// Returns what distinguishes a file from its copies, also after a rename or a reboot.
+    fn identity(&self, path: &Path) -> Option<String>;
+
     /// Returns the names of a directory's files.
     fn list(&self, dir: &Path) -> io::Result<Vec<OsString>>;
 
@@ -70,6 +73,20 @@ impl FileSystem for Os {
 
     fn hold(&self, path: &Path) -> io::Result<Box<dyn HeldFile>> {
         Ok(Box::new(fs::File::open(path)?))
+    }
+
+    /// Inode numbers are reused, so the birth time is needed too. The device number can change at a reboot.
+    #[cfg(unix)]
+    fn identity(&self, path: &Path) -> Option<String> {
+        let metadata = fs::metadata(path).ok()?;
+        let birth = metadata.created().ok()?.duration_since(std::time::UNIX_EPOCH).ok()?;
+        Some(format!("{} {}\n", std::os::unix::fs::MetadataExt::ino(&metadata), birth.as_nanos()))
+    }
+
+    /// The standard library has no file ids for Windows.
+    #[cfg(not(unix))]
+    fn identity(&self, _: &Path) -> Option<String> {
+        None
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<OsString>> {

@@ -35,7 +35,7 @@ pub(crate) struct Restored {
     pub(crate) slots: Vec<(Slot, Vec<u8>)>,
     /// The report for the application, if another cluster's state was archived during this start.
     pub(crate) archive_report: Option<Trouble>,
-    /// The files that are damaged. The member starts without them.
+    /// The files that are damaged or were copied. The member starts without trusting them.
     pub(crate) damaged: Vec<Trouble>,
     /// The error, if the directory's owner (its cluster and member) could not be recorded, or the register
     /// files could not be repaired. The write is retried later.
@@ -73,18 +73,28 @@ impl StateDir {
     pub(crate) fn take_over(&mut self, cluster: &str, name: &str) -> Result<Restored, StateError> {
         let mut damaged = self.move_damaged().map_err(|error| self.with_owner_name(error, name))?;
         self.check_cluster(cluster)?;
+        let is_copy = self.is_copy()?;
         self.register_repair = Repair::plan(self)?;
         let mut restored = self.migrate(cluster, name)?;
 
         // Only now does a missing file mean a loss, because a migration moves the files one by one.
         self.register_repair.check_pair(&restored.slots);
-        if let Err(error) = self.repair_registers()
-            && let Some((slot, content)) =
-                restored.slots.iter().rfind(|(slot, _)| REGISTER_SLOTS.contains(slot))
-        {
+        if is_copy {
+            self.distrust(&mut restored.slots);
+            damaged.push(Trouble::Copied { dir: self.path.clone() });
+        }
+
+        if let Err(error) = self.repair_registers() {
             // Each write of a register slot first retries the repair.
-            self.write_later(*slot, content);
-            restored.write_error.get_or_insert(error);
+            if let Some((slot, content)) =
+                restored.slots.iter().rfind(|(slot, _)| REGISTER_SLOTS.contains(slot))
+            {
+                self.write_later(*slot, content);
+                restored.write_error.get_or_insert(error);
+            }
+        } else {
+            // The former file keeps its meaning, and the write of the epoch reports a failing disk.
+            let _ = self.renew_identity(is_copy);
         }
 
         damaged.extend(self.register_repair.reports(self));

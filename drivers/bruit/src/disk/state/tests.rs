@@ -7,6 +7,8 @@ use bruit_core::{Action, Boot, Command, Config, Event, Generation, Generations, 
 use super::*;
 use crate::base::trouble::Trouble;
 
+#[cfg(unix)]
+mod copies;
 mod crashes;
 mod fake_disk;
 #[cfg(target_os = "linux")]
@@ -211,14 +213,16 @@ fn copy_of(member: &str) -> tempfile::TempDir {
     dir
 }
 
-/// The files of a directory and their contents. The lock is not read, because Windows forbids that.
+/// The files of a directory and their contents. The lock is not read, because Windows forbids that, and
+/// each start replaces the identity.
 fn files(dir: &Path) -> Vec<(String, Vec<u8>)> {
     let paths = fs::read_dir(dir).expect("listed").map(|file| file.expect("a file").path());
     let file = |path: PathBuf| {
         let name = path.file_name().and_then(|name| name.to_str()).expect("a name").to_owned();
         (name, fs::read(path).expect("readable"))
     };
-    let mut files: Vec<_> = paths.filter(|path| !path.ends_with("lock")).map(file).collect();
+    let mut files: Vec<_> =
+        paths.filter(|path| !path.ends_with("lock") && !path.ends_with("identity")).map(file).collect();
     files.sort_unstable();
     files
 }

@@ -40,8 +40,9 @@ pub fn warning_id(notice: &DriverNotice) -> Option<WarningId> {
                 WarningId::Discovery
             }
             Trouble::PeersLeftOut { .. } | Trouble::PeersRefused(_) => WarningId::PeersUnused,
-            // A failed socket stops the member, which has its own warning.
+            // A failed socket stops the member, which has its own warning. So have registers that wait for a copy.
             Trouble::Socket { .. }
+            | Trouble::Copied { .. }
             | Trouble::JournalAgain { .. }
             | Trouble::Warning { .. }
             | Trouble::WarningEnded { .. } => return None,

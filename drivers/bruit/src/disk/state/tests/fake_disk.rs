@@ -168,6 +168,10 @@ impl FileSystem for FakeDisk {
         Ok(Box::new(FakeFile { disk: self.clone(), inode: self.state().inode(path)? }))
     }
 
+    fn identity(&self, _: &Path) -> Option<String> {
+        None
+    }
+
     fn list(&self, _: &Path) -> io::Result<Vec<OsString>> {
         Ok(self.state().names.keys().map(OsString::from).collect())
     }
