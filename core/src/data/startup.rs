@@ -65,8 +65,6 @@ pub(crate) enum Proof {
     Partner,
     /// At this time, the root hash was that of a synced member.
     EqualRoot(Time),
-    /// All members have founded the cluster, and none has a key.
-    Founders,
 }
 
 /// The inputs that are cheap enough to collect after every event.
@@ -178,7 +176,7 @@ impl Startup {
 
             Stage::Keys { began } => {
                 let is_proven = facts.proof.is_some_and(|proof| match proof {
-                    Proof::Partner | Proof::Founders => true,
+                    Proof::Partner => true,
                     Proof::EqualRoot(at) => at >= comparable_at(began, config),
                 });
                 let has_ended = is_proven || self.due <= Some(now) && !self.extend(prospects(), config, now);

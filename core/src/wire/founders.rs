@@ -13,8 +13,6 @@ pub(super) const FOUNDERS_TAG: u8 = 4;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Founders {
     boot_prefixes: Vec<u8>,
-    /// Whether a majority of the voters has shown that it had no roster before (rule E25).
-    pub(crate) have_no_past: bool,
 }
 
 impl Founders {
@@ -24,13 +22,13 @@ impl Founders {
     pub(crate) fn of(boots: impl Iterator<Item = u64>) -> Self {
         let prefixes =
             boots.take(Self::MAX).flat_map(|boot| boot.to_le_bytes().into_iter().take(FOUNDER_BYTES));
-        Self { boot_prefixes: prefixes.collect(), have_no_past: false }
+        Self { boot_prefixes: prefixes.collect() }
     }
 
     /// Decodes the value of an extension.
     pub(crate) fn read(value: &[u8]) -> Self {
         let prefixes = value.chunks_exact(FOUNDER_BYTES).take(Self::MAX);
-        Self { boot_prefixes: prefixes.flatten().copied().collect(), have_no_past: false }
+        Self { boot_prefixes: prefixes.flatten().copied().collect() }
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {

@@ -53,8 +53,7 @@ fn with_leases<'a>(
 
     let forged_vote = Exemption::ForgedVote.when(cx.world.forgeries.has_vote);
     let outdated_roster = Exemption::OutdatedRoster.when(cx.world.voters.has_outdated_leader);
-    let lost_founders = Exemption::LostFounders.when(cx.world.voters.has_lost_founders);
-    cx.unless(cx.duplicate_voter().or(outdated_roster).or(forged_vote).or(lost_founders), check)
+    cx.unless(cx.duplicate_voter().or(outdated_roster).or(forged_vote), check)
 }
 
 /// Returns the fencing token of a process, if it is the leader according to its own clock.

@@ -32,8 +32,6 @@ exemptions! {
         ForgedGrant: "nobody forges datagrams",
         /// A member has led under a roster whose successor one of its voters had lost with its disk.
         OutdatedRoster: "During a partition, it could adopt an outdated roster",
-        /// Voters trust their disks, but most of them have lost theirs (rule E25).
-        LostFounders: "if most voters lose their directories, keep them stopped until you have [recovered]",
         /// A voter has restarted without its promises since the earlier token was issued (rule E5).
         ForgottenPromises: "Voters that restart have [persisted their votes]",
         /// The member has resumed from a snapshot, so its copy shares the boot of its original.

@@ -249,12 +249,6 @@ impl Waits {
         self.unchanged = (now, self.local.grant());
     }
 
-    /// Skips all waits, because this process is older than every lease and lock of its voters (rule E25).
-    pub(super) const fn on_founded(&mut self, now: Time) {
-        self.on_past_known(now);
-        self.history.complete_for = self.voters;
-    }
-
     /// Whether this voter has outwaited all leases that it has seen, and so may complete its history.
     pub(super) fn may_complete_history(&self, now: Time) -> bool {
         let (since, longest) = self.unchanged;

@@ -1,9 +1,8 @@
 //! Creates the first roster of a cluster from a list of voters that is configured on every host (rule E17).
 //!
-//! The first running voter in the list creates the roster. If no roster appears, the other voters take over,
-//! one at a time.
+//! Once all voters run, the first one in the list creates the roster. If no roster appears, the other voters take
+//! over, one at a time.
 
-use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -18,17 +17,19 @@ use crate::api::error::Rejected;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::membership::swim::Peers;
-use crate::transport::context::{Ctx, Signal};
+use crate::transport::context::Ctx;
 use crate::wire::Capability;
 
-/// A node creates the roster after it has been the first running voter for this many probe intervals. The
-/// wait lets a node that has just started discover the other members.
-const CREATION_DELAY_PROBE_INTERVALS: u32 = 3;
+/// How many probe intervals the creation and announcement of a roster may take.
+const ANNOUNCEMENT_PROBE_INTERVALS: u32 = 9;
 
 /// Returns how long a voter waits for the voter ahead of it to create the first roster. The wait has a
 /// minimum, because a short `quorum.timeout` may leave too little time to create and announce a roster.
 fn fallback_timeout(config: &Config) -> Duration {
-    config.quorum.timeout.max(config.membership.probe_interval * CREATION_DELAY_PROBE_INTERVALS * 4)
+    config
+        .quorum
+        .timeout
+        .max(config.first_roster_delay() + config.membership.probe_interval * ANNOUNCEMENT_PROBE_INTERVALS)
 }
 
 /// Which member should create the first roster, when all members are configured with the same list of voters.
@@ -38,11 +39,10 @@ fn fallback_timeout(config: &Config) -> Duration {
 pub enum FirstRoster {
     /// A roster already exists, and takes precedence over the list.
     Exists,
-    /// No majority of the listed voters is running yet. The value names the missing voters. A minority must
-    /// not create a roster, because the missing voters may already have a roster.
+    /// Not all listed voters are running yet. The value names the missing ones, any of which may already have a
+    /// roster.
     Waits(Vec<String>),
-    /// This member should submit the given change, because this member is the first running voter in the
-    /// list.
+    /// This member should submit the given change, because it is the first voter in the list.
     Own(RosterChange),
     /// The given member will create the roster, because it precedes this node in the list.
     Other(NodeId),
@@ -95,7 +95,7 @@ impl View<'_> {
 enum Creator {
     /// A roster exists.
     Nobody,
-    /// No majority of the voters is running.
+    /// Not all voters are running.
     Undecided,
     Other(NodeId),
     Me,
@@ -106,10 +106,10 @@ enum Creator {
 enum Role {
     /// This node must not create a roster.
     Passive,
-    /// This node is the first running voter in its list.
+    /// This node is the first voter in its list.
     First,
     /// This node creates the roster if no other voter does. It waits one timeout, plus one timeout for each
-    /// running voter with a lower id. The wait is limited because those voters may never take over, for example
+    /// voter with a lower id. The wait is limited because those voters may never take over, for example
     /// if they were given no list of voters.
     Fallback { since: Time, lower_ids: u32 },
 }
@@ -123,9 +123,6 @@ pub(super) struct Bootstrap {
     /// The version of the view when the creator was last determined, the phase, and whether this node had
     /// joined.
     inputs: Option<(u64, Phase, bool)>,
-    /// The voters that this process has pinged, and whether each has answered. Gossip can repeat a record from
-    /// before a voter had a roster, but an ack reveals its current incarnation.
-    pinged: BTreeMap<NodeId, bool>,
 }
 
 impl Quorum {
@@ -134,13 +131,8 @@ impl Quorum {
         let roster = roster.with_change(RosterChange::Replace(roster.clone()), self.rosters.local.me)?;
 
         let is_needed = !roster.nodes.is_empty() && !self.has_roster();
-        self.bootstrap = is_needed.then(|| Bootstrap {
-            ids: voters.ids(),
-            roster,
-            role: Role::Passive,
-            inputs: None,
-            pinged: BTreeMap::new(),
-        });
+        self.bootstrap =
+            is_needed.then(|| Bootstrap { ids: voters.ids(), roster, role: Role::Passive, inputs: None });
         self.deadlines.cancel(Timer::FirstRoster);
         self.has_named_voters = !voters.ids().is_empty();
         Ok(Answer::Done)
@@ -173,64 +165,20 @@ impl Quorum {
             if core::mem::replace(&mut bootstrap.role, role) != role {
                 self.deadlines.cancel(Timer::FirstRoster);
             }
-            if role != Role::Passive && cx.trusts_disk() {
-                self.ping_named_voters(&mut bootstrap, peers, cx);
-            }
-            if let Some(due) = self.creation_time(&bootstrap, peers, cx) {
+            if let Some(due) = self.creation_time(role, cx) {
                 self.deadlines.arm_by(Timer::FirstRoster, due, cx.now);
             }
         }
         self.bootstrap = Some(bootstrap);
     }
 
-    fn ping_named_voters(&self, bootstrap: &mut Bootstrap, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        for &id in bootstrap.ids.iter().filter(|id| **id != self.rosters.local.me) {
-            if let Some(addr) = peers.voter_addr(id).filter(|_| !bootstrap.pinged.contains_key(&id)) {
-                bootstrap.pinged.insert(id, false);
-                cx.signals.push(Signal::PingVoter { id, addr });
-            }
-        }
-    }
-
-    /// Handles an ack for this process, which another member may have relayed.
-    pub(crate) fn on_ack(&mut self, id: NodeId) {
-        self.rosters.on_probe_answered(id);
-        if let Some(bootstrap) = self.bootstrap.as_mut().filter(|bootstrap| bootstrap.ids.contains(&id)) {
-            bootstrap.pinged.insert(id, true);
-            bootstrap.inputs = None;
-        }
-    }
-
-    /// Counts the named voters that have shown this process that they have no roster, including this node. Any
-    /// member with a roster proves that the cluster has a past (rule E25).
-    fn count_blank_voters(&self, bootstrap: &Bootstrap, peers: Peers<'_>, cx: &Ctx<'_>) -> usize {
-        if !cx.trusts_disk() || peers.live_roster_refs().any(|(_, roster_ref)| roster_ref.is_some()) {
-            return 0;
-        }
-
-        let has_answered = |id| bootstrap.pinged.get(&id) == Some(&true) && peers.has_current_record(id);
-        let running = bootstrap.ids.iter().filter(|id| self.is_running(**id, peers));
-        running.filter(|id| **id == self.rosters.local.me || has_answered(**id)).count()
-    }
-
     /// Returns when this node creates the roster if it keeps its role.
-    fn creation_time(&self, bootstrap: &Bootstrap, peers: Peers<'_>, cx: &Ctx<'_>) -> Option<Time> {
-        let stable = cx.now + cx.config.membership.probe_interval * CREATION_DELAY_PROBE_INTERVALS;
-        match bootstrap.role {
+    fn creation_time(&self, role: Role, cx: &Ctx<'_>) -> Option<Time> {
+        let stable = cx.now + cx.config.first_roster_delay();
+        match role {
             Role::Passive => None,
-            Role::First => {
-                // A new cluster whose voters are all running need not wait: no roster can be in transit, and
-                // the creator cannot change.
-                let is_declared =
-                    self.is_new_cluster && bootstrap.ids.iter().all(|id| self.is_running(*id, peers));
-                let are_blank = self.count_blank_voters(bootstrap, peers, cx) == bootstrap.ids.len();
-                if is_declared || are_blank && peers.knows_all_seeds() {
-                    return Some(cx.now);
-                }
-
-                // The voters may all have lost their disks, and a slower seed may remember the cluster (rule E25).
-                Some(if are_blank { cx.now + cx.config.membership.probe_interval } else { stable })
-            }
+            // Nobody remembers a roster of a cluster that is declared to be new.
+            Role::First => Some(if self.is_new_cluster { cx.now } else { stable }),
             Role::Fallback { since, lower_ids } => {
                 Some(stable.max(since + fallback_timeout(cx.config) * (lower_ids + 1)))
             }
@@ -240,18 +188,13 @@ impl Quorum {
     pub(super) fn create_first_roster(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         let Some(mut bootstrap) = self.bootstrap.take() else { return };
         if self.role(&bootstrap, peers, cx.now) == bootstrap.role {
-            let has_no_past = self.count_blank_voters(&bootstrap, peers, cx) > bootstrap.ids.len() / 2;
-            let change = RosterChange::Replace(bootstrap.roster.clone());
-
             // If the change is rejected, the wait starts again.
-            if self.rosters.change(change, Evidence::View, None, peers, cx).is_ok() && has_no_past {
-                self.rosters.declare_founded(peers);
-            }
+            let change = RosterChange::Replace(bootstrap.roster.clone());
+            let _ = self.rosters.change(change, Evidence::View, None, peers, cx);
             bootstrap.role = Role::Passive;
         }
 
         bootstrap.inputs = None;
-        bootstrap.pinged.clear();
         self.is_new_cluster = false;
         self.bootstrap = Some(bootstrap);
     }
@@ -272,15 +215,14 @@ impl Quorum {
         };
 
         let me = self.rosters.local.me;
-        let running = || voters.iter().copied().filter(|id| self.is_running(*id, peers));
-        if !may_take_over || running().count() <= voters.len() / 2 || !running().any(|id| id == me) {
+        if !may_take_over || !voters.contains(&me) || !self.are_all_running(voters, peers) {
             return Role::Passive;
         }
 
         // Keep the original start time, so that a flapping voter cannot restart this node's wait.
         let since = if let Role::Fallback { since, .. } = bootstrap.role { since } else { now };
         let lower_ids =
-            u32::try_from(running().filter(|id| *id < me).count()).expect("roster size is bounded");
+            u32::try_from(voters.iter().filter(|id| **id < me).count()).expect("roster size is bounded");
         Role::Fallback { since, lower_ids }
     }
 
@@ -316,13 +258,16 @@ impl Quorum {
             return Creator::Nobody;
         }
 
-        let running = || voters.iter().copied().filter(|id| self.is_running(*id, peers));
-        match running().next() {
-            Some(_) if running().count() <= voters.len() / 2 => Creator::Undecided,
-            Some(first) if first == local.me => Creator::Me,
-            Some(first) => Creator::Other(first),
+        // A majority is not enough: the one missing voter may be the only one that has kept its disk.
+        match voters.first().filter(|_| self.are_all_running(voters, peers)) {
+            Some(first) if *first == local.me => Creator::Me,
+            Some(first) => Creator::Other(*first),
             None => Creator::Undecided,
         }
+    }
+
+    fn are_all_running(&self, voters: &[NodeId], peers: Peers<'_>) -> bool {
+        voters.iter().all(|id| self.is_running(*id, peers))
     }
 
     /// Whether a voter runs, and would remain a founder through a crash (rule E33).

@@ -114,7 +114,7 @@ impl Quorum {
     pub(crate) fn on_ping_result(&mut self, pinged: NodeId, answered: bool, cx: &mut Ctx<'_>) {
         if answered {
             self.rosters.on_present(pinged);
-            self.on_ack(pinged);
+            self.rosters.on_probe_answered(pinged);
         }
 
         // Skip nodes that are no longer in the roster, which may have changed earlier in this event.

@@ -88,9 +88,7 @@ pub(crate) struct AgentArgs {
     pub(crate) voters: Vec<String>,
     /// Declare that the voters keep their state directories, as those of etcd do. Pass it to all agents.
     ///
-    /// Locks are then granted within seconds of the first start, of a graceful stop of all voters, and of a
-    /// leader's crash. A lock can have two holders if a majority of the voters loses its directories while other
-    /// members run, or if a voter is restored from a backup with its locks.slot. This option turns on
+    /// Locks are then granted within seconds of a quick restart of all voters, and of a leader's crash. This option turns on
     /// --confirm-roster, --lease-term and `election.trust_disk`, unless you set them yourself.
     #[arg(long)]
     pub(crate) persistent_voters: bool,

@@ -81,11 +81,19 @@ fn permanent_leave_removes_the_member_from_the_voters() {
 }
 
 #[test]
-fn status_check_fails_until_a_majority_of_voters_has_started() {
+fn status_check_fails_until_all_voters_have_started() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start_with_args(dir.path(), "a", &[], &["--voters", "a,b,c"]);
     assert_eq!(a.cli(&["status", "--check"]).status.code(), Some(1));
     assert!(a.cli_ok(&["status"]).starts_with("no roster yet"));
     let _b = Agent::start_with_args(dir.path(), "b", &[&a.addr], &["--voters", "a,b,c"]);
-    wait_until("a majority", || a.cli(&["status", "--check"]).status.success().then_some(()));
+    let names_only_c = || {
+        let health = String::from_utf8_lossy(&a.cli(&["health"]).stdout).into_owned();
+        health.contains("`bruit roster set`; missing: c").then_some(())
+    };
+    wait_until("health names the missing voter", names_only_c);
+    assert_eq!(a.cli(&["status", "--check"]).status.code(), Some(1));
+
+    let _c = Agent::start_with_args(dir.path(), "c", &[&a.addr], &["--voters", "a,b,c"]);
+    wait_until("the roster", || a.cli(&["status", "--check"]).status.success().then_some(()));
 }

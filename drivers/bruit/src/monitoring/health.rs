@@ -34,7 +34,7 @@ const STUCK_AFTER: Duration = ShardRequest::TIMEOUT;
 /// The maximum number of peers that a warning's message names.
 const NAMED_PEERS_MAX: usize = 3;
 
-/// The prefix of the warning that too few of the `--voters` are alive to create the first roster.
+/// The prefix of the warning that not all `--voters` are alive to create the first roster.
 const NO_VOTERS_YET: &str = "there are no voters yet";
 
 /// The remedy for voters whose roster no majority confirms.
@@ -325,8 +325,9 @@ pub fn voters(node: &Node, names: &[String]) -> Option<HealthWarning> {
                 format!("; if this member, {}, should be a voter, check --name", harmless(&local_name))
             };
             let missing = harmless(&missing.join(", "));
-            let text =
-                format!("{NO_VOTERS_YET}: a majority of --voters must be running; missing: {missing}{hint}");
+            let text = format!(
+                "{NO_VOTERS_YET}: all of --voters must run once, unless you create the roster with `bruit roster set`; missing: {missing}{hint}"
+            );
             (WarningId::NoVotersYet, text)
         }
         FirstRoster::Exists if quorum.roster().is_none() => {

@@ -219,8 +219,8 @@ macro_rules! builder_methods {
         /// locks.
         ///
         /// Pass the same names in the same order on all members, and do not create the first roster manually.
-        /// The [roster](crate::coordination::Roster) is the cluster's replicated list of voters. If no roster exists and a
-        /// majority of the voters is running, the first running voter in `names` creates the roster. If it
+        /// The [roster](crate::coordination::Roster) is the cluster's replicated list of voters. If no roster exists and
+        /// all voters have run for [a while](crate::Config::first_roster_delay), the first in `names` creates it. If it
         /// has not done so after `quorum.timeout`, another voter does.
         ///
         /// An existing roster takes precedence over `names`. To change the roster, use
@@ -234,20 +234,17 @@ macro_rules! builder_methods {
         }
 
         /// Declares that the voters keep their [state directories](Self::state_dir), as those of etcd do. The cluster
-        /// then grants locks and shards within seconds of its first start, of a graceful stop of all voters, and of
+        /// then grants locks and shards within seconds of a graceful restart of all voters within one lease, and of
         /// a leader's crash. Set it on all members.
         ///
         /// It applies [`Config::with_persistent_voters`](crate::Config::with_persistent_voters). To
         /// turn one of those settings off, pass `false` here, and the others to
         /// [`configure`](Self::configure).
         ///
-        /// **A lock can have two holders if a majority of the voters loses its directories while other members run, or
-        /// if a voter is restored from a backup with its `locks.slot`.** A member that is among its own
-        /// [`voters`](Self::voters) fails to start without a state directory.
+        /// A member that is among its own [`voters`](Self::voters) fails to start without a state directory.
         ///
-        /// The first start takes about five more seconds if a named voter is missing, or with a sole voter.
         /// Locks that are still held when all voters stop stay reserved for about four leases after the next
-        /// start, unless the stop has lasted more than five leases and no host has rebooted. A member that
+        /// start. A member that
         /// gets its vote later and has no state directory raises a warning, and waits as without this option.
         ///
         /// An explicit value takes precedence, such as `BRUIT_CONFIRM_ROSTER=0` or `BRUIT_LEASE_TERM=off`.

@@ -19,7 +19,7 @@ pub(super) fn missing_voters<P: Process>(cluster: &Cluster<P>) -> Option<String>
     let has_roster = cluster.nodes().any(|(_, node)| node.quorum().roster().is_some());
 
     (uses_leases && !has_roster).then(|| {
-        "the cluster has no voters, so it grants no locks or shards. A majority of the named voters must run, \
+        "the cluster has no voters, so it grants no locks or shards. All named voters must run, \
          and the simulated hosts are n1, n2 and so on: name those as the voters, or use `Builder::from_env`"
             .to_owned()
     })

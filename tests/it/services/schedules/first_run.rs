@@ -13,7 +13,7 @@ use crate::support::secs;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Story {
     Plain,
-    /// The registers cannot be created until the third voter starts, long after the due time.
+    /// The registers cannot be created until the third voter returns, long after the due time.
     LateVoter,
     /// The holder deletes the record after the run, and then stops its schedule or keeps it.
     Deleted {
@@ -27,7 +27,12 @@ fn daily() -> Schedule {
 
 async fn member(host: Host, schedule: Schedule, story: Story) -> Result<(), Box<dyn Error>> {
     if story == Story::LateVoter && host.name() == "n3" {
-        sleep(secs(35)).await;
+        // The first roster needs all voters. This one leaves again before the first lock is granted.
+        let founder = Builder::from_env()?.connect().await?;
+        sleep(secs(7)).await;
+        founder.leave(secs(2)).await?;
+        drop(founder);
+        sleep(secs(26)).await;
     }
 
     let bruit = Builder::from_env()?.connect().await?;
@@ -69,7 +74,7 @@ fn assert_runs(schedule: Schedule, due: Duration, story: Story, expected: usize)
 #[test]
 #[ignore = "long"]
 fn a_run_that_is_due_before_the_first_record_is_made_up() {
-    // A new cluster grants its first lock after ten seconds.
+    // A new cluster grants its first lock after about thirteen seconds.
     assert_runs(daily(), secs(6), Story::Plain, 1);
     assert_runs(daily(), secs(25), Story::LateVoter, 1);
     assert_runs(daily().start_within(secs(3)), secs(25), Story::LateVoter, 0);

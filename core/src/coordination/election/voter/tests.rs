@@ -169,8 +169,7 @@ impl World {
         let seats = [1, 2, 3].map(|id| {
             let long_voters = [&[2][..], &[2], &[1, 2], &[]][usize::from(bytes[0] % 4)];
             let lease = if long_voters.contains(&id) { LONG } else { SHORT };
-            let mut own = Process::start(NodeId(id), Vec::new(), lease, !seed.is_multiple_of(3), Time::ZERO);
-            own.voter.on_founded(Time::ZERO);
+            let own = Process::start(NodeId(id), Vec::new(), lease, !seed.is_multiple_of(3), Time::ZERO);
             Seat { own, left_at: None, stand_in: None }
         });
 

@@ -14,7 +14,6 @@ use crate::coordination::election::WaitReason;
 use crate::membership::quorum::{RosterChange, Voters};
 use crate::node::Node;
 use crate::tests::lan::{Lan, addr, boot};
-use crate::wire::Kind;
 
 const VOTERS: [u64; 3] = [1, 2, 3];
 const WORKER: u64 = 4;
@@ -47,7 +46,7 @@ impl Lan {
         }
 
         let elapsed = lan.millis_to_lock(WORKER, "first");
-        assert!(elapsed < 2_000, "{elapsed} ms");
+        assert!(elapsed > LONG_WAIT_MS, "empty disks prove nothing, but the wait took {elapsed} ms");
         lan.unlock(WORKER, "first");
         lan.run(6_000);
         lan
@@ -103,16 +102,64 @@ impl Lan {
     }
 }
 
-// Rule E25.
+// Rule E17.
 #[test]
-fn majority_of_founders_grants_locks_without_the_third_voter() {
-    let mut lan = Lan::trusting_disks();
+fn two_wiped_voters_create_no_roster_without_the_third() {
+    let mut lan = Lan::founded();
+    lan.nodes.clear();
     for id in [1, 2] {
-        lan.start_voting(boot(id, 1), None);
+        lan.start_voting(boot(id, lan.now.as_nanos()), None);
     }
 
-    assert!(lan.millis_to_lock(1, "job") < 7_000);
-    assert_eq!(lan.reported_waits(), []);
+    lan.run(200_000);
+    assert!(lan.nodes.values().all(|node| node.quorum().roster().is_none()));
+}
+
+// Rule E25.
+#[test]
+fn wiped_voters_outwait_a_holder_that_they_cannot_reach() {
+    let mut lan = Lan::founded();
+    lan.lock(WORKER, "job");
+    lan.nodes.clear();
+    for id in VOTERS {
+        lan.start_voting(boot(id, lan.now.as_nanos()), None);
+    }
+
+    assert!(lan.millis_to_lock(1, "job") > LONG_WAIT_MS);
+}
+
+// Rules B8 and E17.
+#[test]
+fn worker_tells_wiped_voters_of_their_roster_before_they_create_another() {
+    for outage in (60_000..90_000).step_by(3_000) {
+        let mut lan = Lan::founded();
+        let generation = lan.nodes[&WORKER].quorum().generation();
+        lan.stop_gracefully(&VOTERS);
+        lan.run(outage);
+        for id in VOTERS {
+            lan.start_voting(boot(id, lan.now.as_nanos()), None);
+        }
+
+        lan.run(20_000);
+        assert!(lan.nodes.values().all(|node| node.quorum().generation() == generation), "after {outage} ms");
+    }
+}
+
+// Rule E25.
+#[test]
+fn saved_votes_count_for_one_lease() {
+    for (stop, is_resumed) in [(1_000, true), (5_100, false)] {
+        let mut lan = Lan::founded();
+        lan.stop_gracefully(&VOTERS);
+        lan.run(stop);
+
+        lan.restart_from_disk(&VOTERS);
+        let elapsed = lan.millis_to_lock(1, "job");
+        assert!(
+            if is_resumed { elapsed < 2_000 } else { elapsed > LONG_WAIT_MS },
+            "{elapsed} ms after {stop} ms"
+        );
+    }
 }
 
 // Rule E25.
@@ -136,54 +183,6 @@ fn voters_of_a_manual_roster_wait_and_report_it() {
     assert!(lan.millis_to_lock(1, "job") > 13_000);
     let abstention = WaitReason::Abstention;
     assert_eq!(lan.reported_waits(), [abstention, abstention, abstention, WaitReason::UnknownLocks]);
-}
-
-// Rule E25.
-#[test]
-fn wiped_voter_is_no_founder() {
-    let mut lan = Lan::founded();
-    lan.start_voting(boot(2, lan.now.as_nanos()), None);
-    lan.run(2_000);
-    assert_eq!(lan.nodes[&2].startup_wait(lan.now).map(|wait| wait.reason), Some(WaitReason::Abstention));
-}
-
-// Rule E25.
-#[test]
-fn voter_with_a_ballot_is_no_founder() {
-    let mut lan = Lan::trusting_disks();
-    for id in VOTERS {
-        let mut boot = boot(id, 1);
-        boot.restore(|slot| (slot == Slot::Ballot && id == 2).then(|| 7_u64.to_le_bytes().into()));
-        lan.start_voting(boot, None);
-    }
-
-    lan.run(2_000);
-    assert_eq!(lan.reported_waits(), [WaitReason::Abstention]);
-}
-
-// Rule E25.
-#[test]
-fn author_without_acks_founds_no_cluster() {
-    let mut lan = Lan::trusting_disks();
-    lan.dropped_kinds = vec![Kind::Ack, Kind::RelayedAck];
-    for id in VOTERS {
-        lan.start_voting(boot(id, 1), None);
-    }
-
-    lan.run(4_500);
-    assert_eq!(lan.nodes[&1].startup_wait(lan.now).map(|wait| wait.reason), Some(WaitReason::Abstention));
-}
-
-// Rule E25.
-#[test]
-fn diskless_voters_found_no_cluster() {
-    let mut lan = Lan::trusting_disks();
-    for id in VOTERS {
-        lan.start_voting_with(lease_config(), boot(id, 1), None);
-    }
-
-    lan.run(4_500);
-    assert_eq!(lan.reported_waits(), [WaitReason::Abstention; 3]);
 }
 
 // Rule E25.
@@ -253,19 +252,27 @@ fn resumed_voter_grants_no_renewal_before_its_saved_votes_are_outdated() {
 
 // Rules E25 and E30.
 #[test]
-fn known_length_of_a_stop_counts_towards_the_expiry_of_held_locks() {
-    for (stopped_for, wait) in [(0, LONG_WAIT_MS..23_000), (15, 8_000..13_000), (30, 0..2_000)] {
-        let mut lan = Lan::founded();
-        lan.lock(WORKER, "kept");
-        lan.nodes.remove(&WORKER);
-        let boots = lan.stop_gracefully(&VOTERS);
-
-        lan.run(30_000);
-        for (id, boot) in VOTERS.into_iter().zip(boots) {
-            let declaration =
-                Command::PredecessorEnded { boot, stopped_for: Duration::from_secs(stopped_for) };
-            lan.start_voting(lan.boot_from_disk(id), Some(declaration));
+fn known_length_of_a_sole_voters_stop_counts_towards_the_expiry_of_held_locks() {
+    for (stopped_for, wait) in [(0, LONG_WAIT_MS..23_000), (15, 8_000..13_000)] {
+        let mut lan = Lan::trusting_disks();
+        for id in [1, WORKER] {
+            lan.start(boot(id, 1), &config());
         }
+        lan.run(1_000);
+        let roster = Voters::with_ids([(NodeId(1), "node-1".into())]).roster();
+        lan.command(1, Command::ChangeRoster(RosterChange::Replace(roster)));
+        lan.run(1_000);
+        lan.millis_to_lock(WORKER, "kept");
+        lan.run(6_000);
+        lan.nodes.remove(&WORKER);
+        let boot = lan.stop_gracefully(&[1])[0];
+
+        lan.run(20_000);
+        let declaration = Command::PredecessorEnded { boot, stopped_for: Duration::from_secs(stopped_for) };
+        let node = Node::new(lan.boot_from_disk(1), lan.configured(config()), lan.now);
+        lan.nodes.insert(1, node.expect("a valid configuration"));
+        lan.command(1, declaration);
+        lan.command(1, Command::Join { seeds: Vec::new() });
 
         let elapsed = lan.millis_to_lock(1, "kept");
         assert!(wait.contains(&elapsed), "{elapsed} ms after a stop of {stopped_for} s");

@@ -110,28 +110,20 @@ fn no_roster_is_created_while_named_voter_has_stale_roster() {
 
 // Rule E25.
 #[test]
-fn blank_voters_give_a_silent_seed_one_probe_interval() {
-    let mut config = config();
-    config.election.durable = true;
-    let interval = u64::try_from(config.membership.probe_interval.as_millis()).expect("a short time");
+fn delay_of_the_first_roster_counts_from_the_start_of_the_last_voter() {
+    let config = config();
+    let delay = u64::try_from(config.first_roster_delay().as_millis()).expect("a short time");
 
-    for (seeds, early_creator) in [(&[1, 2, 3][..], Some(1)), (&[1, 2, 3, 4], None)] {
-        let mut lan = Lan::new(0);
-        lan.confirms_all_writes = true;
-        lan.configure(|config| config.election.trust_disk = true);
-        for id in 1..=3 {
-            lan.start_with_seeds(id, boot(id, 1), &config, seeds);
-            lan.command(id, Command::NameVoters(named_voters(&[1, 2, 3])));
-        }
-
-        while lan.nodes[&1].member_count() < 3 {
-            lan.run(1);
-        }
-        lan.run(interval / 2);
-        assert_eq!(creator(&lan), early_creator);
-        lan.run(interval);
-        assert_eq!(creator(&lan), Some(1));
+    let mut lan = Lan::new(0);
+    for id in 1..=3 {
+        lan.start_with_seeds(id, boot(id, 1), &config, &[1, 2, 3]);
+        lan.command(id, Command::NameVoters(named_voters(&[1, 2, 3])));
+        lan.run(delay - 100);
+        assert_eq!(creator(&lan), None);
     }
+
+    lan.run(2_000);
+    assert_eq!(creator(&lan), Some(1));
 }
 
 #[test]
