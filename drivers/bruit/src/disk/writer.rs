@@ -151,6 +151,9 @@ impl Writer {
                 slots => slots.and(log),
             }
         });
+        // Two lanes would share the temporary file.
+        let result = result
+            .and_then(|()| if self.lane == Lane::General { self.dir.ensure_identity() } else { Ok(()) });
         let result = result.and(withdrawal);
 
         let were_removed = matches!(result, Err(StateError::Removed { .. }));

@@ -40,6 +40,13 @@ impl StateDir {
         }
     }
 
+    /// Writes the identity if it was deleted, or could not be written at the start. A backup without it would be trusted.
+    pub(crate) fn ensure_identity(&self) -> Result<(), StateError> {
+        let is_missing =
+            self.fs.identity(&self.path).is_some() && !self.fs.exists(&self.path.join(IDENTITY_FILE));
+        if is_missing { self.renew_identity(false) } else { Ok(()) }
+    }
+
     /// Makes this directory the original. Call it only once the marked log of a copy is on disk. After a failure or a
     /// crash, the next start reaches the same verdict as this one.
     pub(super) fn renew_identity(&self, is_copy: bool) -> Result<(), StateError> {

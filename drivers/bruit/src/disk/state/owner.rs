@@ -71,8 +71,8 @@ impl StateDir {
 
     /// Assigns the directory to this cluster and member, and reads their stored slots.
     pub(crate) fn take_over(&mut self, cluster: &str, name: &str) -> Result<Restored, StateError> {
-        let mut damaged = self.move_damaged().map_err(|error| self.with_owner_name(error, name))?;
         self.check_cluster(cluster)?;
+        let mut damaged = self.move_damaged().map_err(|error| self.with_owner_name(error, name))?;
         let is_copy = self.is_copy()?;
         self.register_repair = Repair::plan(self)?;
         let mut restored = self.migrate(cluster, name)?;
@@ -103,7 +103,8 @@ impl StateDir {
 
     /// Fails if a start in `cluster` would take another cluster's state out of service, and restore nothing.
     fn check_cluster(&self, cluster: &str) -> Result<(), StateError> {
-        let recorded = self.generations()?.map(|generations| generations.cluster);
+        // An unreadable record names no cluster. The following steps report it.
+        let recorded = self.generations().ok().flatten().map(|generations| generations.cluster);
         let Some(former) = recorded.filter(|former| is_other_cluster(former, cluster)) else { return Ok(()) };
 
         let mut archived = CLUSTER_SLOTS.into_iter().chain([Slot::Generations]);

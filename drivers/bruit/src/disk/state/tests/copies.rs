@@ -93,3 +93,12 @@ fn copy_stays_a_copy_until_its_marked_log_and_a_new_identity_are_written() {
         assert_eq!([verdict(backup.path()), verdict(backup.path())], [(false, true), (false, false)]);
     }
 }
+
+#[test]
+fn running_member_rewrites_a_missing_identity() {
+    let Some(dir) = used_directory() else { return };
+    fs::remove_file(dir.path().join("identity")).expect("removed");
+
+    open_as(dir.path(), "a").ensure_identity().expect("written");
+    assert_eq!(verdict(backup_of(dir.path()).path()), (false, true));
+}
