@@ -151,7 +151,7 @@ impl Quorum {
     }
 
     /// Starts or cancels the wait before this node creates the roster. Called at the end of each event.
-    pub(crate) fn schedule_first_roster(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+    pub(crate) fn schedule_first_roster(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
         if self.has_roster() {
             self.bootstrap = None;
         }
