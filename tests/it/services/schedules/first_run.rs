@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::time::Duration;
 
+use bruit::coordination::{Roster, RosterChange};
 use bruit::tokio::{Builder, Schedule};
 use bruit_sim::tokio::{Host, Run, Test, check};
 use tokio::time::sleep;
@@ -13,7 +14,7 @@ use crate::support::secs;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Story {
     Plain,
-    /// The registers cannot be created until the third voter returns, long after the due time.
+    /// The registers cannot be created until the third voter starts, long after the due time.
     LateVoter,
     /// The holder deletes the record after the run, and then stops its schedule or keeps it.
     Deleted {
@@ -27,15 +28,17 @@ fn daily() -> Schedule {
 
 async fn member(host: Host, schedule: Schedule, story: Story) -> Result<(), Box<dyn Error>> {
     if story == Story::LateVoter && host.name() == "n3" {
-        // The first roster needs all voters. This one leaves again before the first lock is granted.
-        let founder = Builder::from_env()?.connect().await?;
-        sleep(secs(7)).await;
-        founder.leave(secs(2)).await?;
-        drop(founder);
-        sleep(secs(26)).await;
+        sleep(secs(35)).await;
     }
 
     let bruit = Builder::from_env()?.connect().await?;
+    if story == Story::LateVoter && host.name() == "n1" {
+        // Without the third voter, only an operator creates the first roster.
+        let roster = Roster::of_voters(["n1", "n2", "n3"]);
+        sleep(secs(2)).await;
+        bruit.admin().change_roster(RosterChange::Replace(roster)).await?;
+    }
+
     let (has_run, mut runs) = tokio::sync::mpsc::unbounded_channel();
     let task = bruit.spawn_schedule(schedule, move |_| {
         host.note("runs");
