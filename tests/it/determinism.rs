@@ -161,7 +161,7 @@ const PINNED_SEEDS: [(Generator, &[u64]); 11] = [
     (Generator::Locks, &[64]),
     (Generator::Mixed, &[67, 81, 113, 182, 197, 309, 330]),
     (Generator::Restarts, &[8, 15]),
-    (Generator::Procedures, &[0, 2]),
+    (Generator::Procedures, &[0, 2, 15]),
     (Generator::Age, &[1]),
 ];
 

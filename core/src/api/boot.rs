@@ -69,6 +69,11 @@ pub struct Boot {
     /// The seed for the node's random number generator. It must come from the operating system and must never
     /// be reused (rule F1). Simulations derive it from their own seed.
     pub seed: [u8; 32],
+    /// Whether this member refuses to be a voter if it has no [disk](Self::restore). It then cannot be given a
+    /// vote, and a vote that it already has counts as down.
+    ///
+    /// Default `false`: a voter without a disk counts as wiped at each start. The drivers set it.
+    pub votes_only_with_disk: bool,
     /// The last contents of the slots that were ever written, or `None` if the node has no disk.
     pub(crate) restored: Option<Vec<(Slot, Vec<u8>)>>,
 }
@@ -86,6 +91,7 @@ impl Boot {
             tags: BTreeMap::new(),
             epoch,
             seed,
+            votes_only_with_disk: false,
             restored: None,
         }
     }
@@ -94,7 +100,7 @@ impl Boot {
     /// never written.
     ///
     /// Calling this also tells the node that it has a disk, which must store every slot. The node then keeps its
-    /// copy of the [registers](crate::registers) there, and waits for those writes to be confirmed.
+    /// votes and its copy of the [registers](crate::registers) there, and waits for those writes to be confirmed.
     ///
     /// Pass exactly the bytes of [`Action::Store`](crate::Action::Store). The node cannot detect that they
     /// are damaged, so use this method only with storage that has its own checksums, such as a database. For

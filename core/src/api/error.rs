@@ -617,8 +617,7 @@ impl Rejected {
             Self::Unlisted(id) => write!(f, "the roster is closed and does not list {}", name_of(*id)),
             Self::NoRoster => write!(
                 f,
-                "there is no roster of voters yet; give all members the same BRUIT_VOTERS, and voters with a lasting \
-                 state directory also BRUIT_PERSISTENT_VOTERS, or set a roster"
+                "there is no roster of voters yet; give all members the same BRUIT_VOTERS, or set a roster"
             ),
             Self::RosterOutdated => write!(f, "the local roster is outdated; retry shortly"),
             Self::RosterFinal => {

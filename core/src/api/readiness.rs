@@ -47,7 +47,7 @@ pub enum Readiness {
     /// yet, or has not caught up since its start. Stopping another voter now could make them unavailable.
     NotAdmitted,
     /// The member is a voter that has started without a roster, and abstains until a majority of the voters
-    /// confirms the roster that it has found. See `election.confirm_roster`.
+    /// confirms the roster that it has found.
     Unconfirmed,
     /// The roster gives this member a vote, but its `election.mode` is not `Lease`, so it never votes.
     NotVoting,

@@ -116,6 +116,21 @@ impl RegisterRequest {
         Self::new(prefix.into(), RegisterOp::List)
     }
 
+    /// Creates a [list](Self::list) for monitoring or a backup, which leaves unused registers unused.
+    ///
+    /// Any other request creates the table of the registers, which then needs a recovery if a majority of the voters
+    /// loses its disks.
+    #[must_use]
+    pub fn inspect(prefix: impl Into<String>) -> Self {
+        // The precondition marks the request, because a read has no other use for it.
+        Self::list(prefix).expect(Expect::Nothing)
+    }
+
+    /// Whether the request comes from [`inspect`](Self::inspect).
+    pub(crate) fn is_inspection(&self) -> bool {
+        self.op == RegisterOp::List && self.expect == Expect::Nothing
+    }
+
     /// Makes a put or a delete conditional on the key's current version (compare-and-set).
     #[doc(alias("cas", "compare-and-set"))]
     #[must_use]

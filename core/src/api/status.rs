@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::id::NodeId;
 
-/// A wait for leases or locks from before a start or a failover to expire.
+/// A wait for a roster, a lease or locks from before a start or a failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct StartupWait {
@@ -46,6 +46,9 @@ pub enum WaitReason {
     UnclaimedLocks,
     /// There is no leader, and another voter has announced that it abstains.
     AbstainingVoter,
+    /// All named voters run, but do not create the first roster yet, because they may have lost their disks. Members
+    /// that remember a roster get [time to contact them](crate::Config::first_roster_delay).
+    FirstRoster,
 }
 
 /// The quorum state of a node: whether it sees a majority of the voters.

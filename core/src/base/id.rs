@@ -287,8 +287,8 @@ pub enum Slot {
     /// The `election.lease` and `election.drift_ppm` under which this member votes. After a start with a smaller
     /// value, the member abstains until the locks of the former lease have expired.
     Lease,
-    /// The latest processes that have used this disk, and the founders of a first or forced roster. With
-    /// `election.confirm_roster`, they let a voter confirm that roster after a crash.
+    /// The latest processes that have used this disk, and the founders of a first or forced roster.
+    /// They let a voter confirm that roster after a crash.
     Founders,
 }
 

@@ -96,10 +96,16 @@ impl Node {
         peers.receivers().filter(move |id| peers.supports(*id, Capability::LacksData) == has_data)
     }
 
-    /// Returns whether a member has the coordination layer, and can therefore vote.
+    /// Returns whether a member can vote. It needs the coordination layer, and must not [lack a disk](Self::lacks_disk).
     #[must_use]
     pub fn can_vote(&self, member: NodeId) -> bool {
         self.subsystems.membership.peers().can_vote(member)
+    }
+
+    /// Returns whether a member [votes only with a disk](crate::Boot::votes_only_with_disk), and has none.
+    #[must_use]
+    pub fn lacks_disk(&self, member: NodeId) -> bool {
+        self.subsystems.membership.peers().lacks_disk(member)
     }
 
     /// Returns whether this member is ready at `now`. Use it to serve a readiness probe.

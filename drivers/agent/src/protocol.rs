@@ -225,6 +225,9 @@ pub(crate) enum Request {
     RegisterList {
         prefix: String,
         fence: Option<FenceView>,
+        /// Whether the list leaves unused registers unused.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        inspect: bool,
     },
     /// Imports a batch of a backup. The keys must be distinct.
     RegisterImport {

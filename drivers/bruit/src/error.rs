@@ -251,7 +251,7 @@ impl fmt::Display for StartError {
             }
             Self::DisklessVoter => write!(
                 f,
-                "a persistent voter needs a state directory: set BRUIT_STATE, or turn BRUIT_PERSISTENT_VOTERS off"
+                "a voter needs a state directory: set BRUIT_STATE or call Builder::state_dir; for a trial, set BRUIT_DEV=1"
             ),
             Self::Journal(error) => write!(f, "{error}"),
             Self::Randomness(error) => {

@@ -35,7 +35,7 @@ pub const TEXT_VARIABLE: &str = "BRUIT_KEYRING_TEXT";
 pub const DEV_NAME: &str = "dev";
 
 /// The variables that a library member honours.
-pub const MEMBER_VARIABLES: [&str; 31] = [
+pub const MEMBER_VARIABLES: [&str; 30] = [
     "BRUIT_CLUSTER",
     "BRUIT_PRESET",
     "BRUIT_DEV",
@@ -50,7 +50,6 @@ pub const MEMBER_VARIABLES: [&str; 31] = [
     "BRUIT_ELECT",
     "BRUIT_VOTERS",
     "BRUIT_PERSISTENT_VOTERS",
-    "BRUIT_CONFIRM_ROSTER",
     "BRUIT_LEASE_TERM",
     "BRUIT_PRIORITY",
     "BRUIT_ZONE",

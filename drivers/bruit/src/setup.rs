@@ -53,8 +53,6 @@ pub(crate) struct Setup {
     pub(crate) has_gso: bool,
     /// The application's socket, which replaces UDP.
     pub(crate) socket: Option<Arc<dyn Socket>>,
-    /// Whether the settings for voters that keep their state directories apply.
-    pub(crate) has_persistent_voters: bool,
     /// The advertised address, if it differs from the bound address.
     pub(crate) advertise: Option<SocketAddr>,
     /// How the datagrams travel.
@@ -78,13 +76,16 @@ impl Setup {
     /// Creates the settings for a node that runs these layers.
     pub(crate) fn new(layers: Layers, name: impl Into<String>, config: bruit_core::Config) -> Self {
         Self {
-            settings: Settings { layers, ..Settings::new(name, SocketAddr::from(([0, 0, 0, 0], 0)), config) },
+            settings: Settings {
+                layers,
+                votes_only_with_disk: true,
+                ..Settings::new(name, SocketAddr::from(([0, 0, 0, 0], 0)), config)
+            },
             keys: None,
             voters: None,
             is_new_cluster: false,
             has_gso: true,
             socket: None,
-            has_persistent_voters: false,
             advertise: None,
             transport: Transport::udp(),
             peers_file: None,
@@ -149,6 +150,7 @@ impl Setup {
     ) -> Result<Opened, StartError> {
         self.check_transport(&socket, runtime.as_deref())?;
         self.apply_env_choices()?;
+        self.check_voter_disk(runtime.is_some())?;
         if let Some(warning) = lease_warning(&self.settings.config) {
             tracing::warn!(target: "bruit::driver", "{warning}");
         }
@@ -200,11 +202,28 @@ impl Setup {
         Ok(self.socket.take().or(connections).map_or(Receivers::System(sockets), Receivers::Custom))
     }
 
-    /// Passes the first voters to the node. Fails if they include this member, but it has no coordination layer, or
-    /// they are declared persistent and it has no state directory.
+    /// Checks that a named voter has a state directory, without which it would forget acknowledged writes.
+    fn check_voter_disk(&mut self, has_custom_runtime: bool) -> Result<(), StartError> {
+        // Tests on another network or runtime have no directories, and neither has a member for development.
+        let is_exempt = has_custom_runtime || self.socket.is_some() || self.env.dev_cluster.is_some();
+        self.settings.votes_only_with_disk &= !is_exempt;
+
+        let Settings { votes_only_with_disk, state_dir, layers, .. } = &self.settings;
+        if *votes_only_with_disk && state_dir.is_none() && layers.has_coordination() && self.is_named_voter()
+        {
+            return Err(StartError::DisklessVoter);
+        }
+        Ok(())
+    }
+
+    fn is_named_voter(&self) -> bool {
+        self.voters.iter().flatten().any(|name| NodeId::from_name(name) == self.settings.id)
+    }
+
+    /// Passes the first voters to the node. Fails if they include this member, but it has no coordination layer.
     fn name_voters(&mut self, driver: &mut Driver) -> Result<(), StartError> {
+        let is_voter = self.is_named_voter();
         let Some(names) = self.voters.take() else { return Ok(()) };
-        let is_voter = names.iter().any(|name| NodeId::from_name(name) == self.settings.id);
 
         // A member that cannot vote ignores the list, so that all members can share their variables.
         if !self.settings.layers.has_coordination() {
@@ -213,9 +232,6 @@ impl Setup {
             } else {
                 Ok(())
             };
-        }
-        if is_voter && self.has_persistent_voters && self.settings.state_dir.is_none() {
-            return Err(StartError::DisklessVoter);
         }
 
         if self.env.spelling.voters_error(&names).is_some() {

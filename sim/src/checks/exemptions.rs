@@ -31,9 +31,9 @@ exemptions! {
         /// A spoofer has sent a lock message, such as a grant in place of the leader.
         ForgedGrant: "nobody forges datagrams",
         /// A member has led under a roster whose successor one of its voters had lost with its disk.
-        OutdatedRoster: "During a partition, it could adopt an outdated roster",
+        OutdatedRoster: "Do not return a voter to a state directory from before",
         /// A voter has restarted without its promises since the earlier token was issued (rule E5).
-        ForgottenPromises: "Voters that restart have [persisted their votes]",
+        ForgottenPromises: "If a majority of the voters is wiped or restored, that relies on their wall clocks",
         /// The member has resumed from a snapshot, so its copy shares the boot of its original.
         ResumedSnapshot: "A process that resumes from a memory snapshot shares its boot with the original",
         /// A pause or a late tick has delayed the notice of a lost shard.
@@ -66,7 +66,7 @@ exemptions! {
         /// Faults have destroyed all copies of the registers, and the leader's disk has no record of them.
         UninformedLeader: "a voter of each roster in use keeps a copy",
         /// The same, but a copy survives at a member that the leader does not know.
-        SecondTable: "one of them, or a member that they reach, has kept its directory since the first write",
+        SecondTable: "a voter, or a member that the voters reach, has kept its directory since the first request",
         /// A replica has restarted from a backup, and trusts it.
         TrustedRestore: "trusts those of a snapshot, which can lose acknowledged writes",
         /// All members of a former replica set have returned with old disks.

@@ -107,7 +107,6 @@ fn expect(churn: &mut Churn, that: Assertion, within: Duration) {
 
 fn enable_leases(churn: &mut Churn) {
     set(churn, "election.mode", json!("lease"));
-    set(churn, "election.durable", json!(true));
     at_start(churn, Op::NameVoters { voters: FOUNDERS });
     at_start(churn, Op::NewCluster);
     if churn.random.chance(600_000) {

@@ -23,7 +23,7 @@ pub enum Generator {
     /// Plans in which members that do not vote omit the coordination layer. Odd seeds give basic plans instead, in which all
     /// members run only membership.
     Layers,
-    /// Plans without load, in which persistent voters crash at a write of their first start, a roster change
+    /// Plans without load, in which voters crash at a write of their first start, a roster change
     /// or a force. They also change the lease, add voters that cannot vote, and start with wrong clocks.
     Procedures,
     /// Plans in which members come and go under new names, until small limits have been passed several times.

@@ -154,14 +154,12 @@ impl Builder {
         if self.random.chance(300_000) {
             self.lease_terms();
         }
-        if self.random.chance(500_000) {
-            self.confirm_rosters();
-        }
+        self.skip_draw();
         self.skip_draw();
 
         self.await_leaders();
         self.name_voters(850_000);
-        self.persistent_voters(Focus::Restarts);
+        self.quick_restarts(Focus::Restarts);
         self.lock_load(self.plan.safety + self.lease() * 13);
     }
 
@@ -191,7 +189,7 @@ impl Builder {
             self.final_phases();
         }
         if has_faults && self.has_leases() {
-            self.persistent_voters(Focus::Nothing);
+            self.quick_restarts(Focus::Nothing);
         }
         self.last_phases(has_faults);
 

@@ -26,13 +26,7 @@ pub(super) fn replace_all(sim: &mut Sim<Node>, plan: &Plan) -> Result<(), Violat
         return Ok(());
     }
 
-    let confirms_rosters = plan
-        .acts
-        .iter()
-        .any(|act| matches!(&act.op, Op::Set { setting, .. } if setting == "election.confirm_roster"));
-    if confirms_rosters
-        && self::members(sim.cluster()).any(|(_, node)| !can_confirm_wiped_voter(node, sim.cluster()))
-    {
+    if self::members(sim.cluster()).any(|(_, node)| !can_confirm_wiped_voter(node, sim.cluster())) {
         return Ok(());
     }
 
@@ -85,7 +79,8 @@ fn members(cluster: &Cluster<Node>) -> impl Iterator<Item = (Index, &Node)> {
 fn can_confirm_wiped_voter(node: &Node, cluster: &Cluster<Node>) -> bool {
     let running = members(cluster).filter(|(_, other)| node.quorum().votes(other.id())).count();
     let listed = node.quorum().nodes().filter(|listed| node.quorum().votes(listed.id)).count();
-    running > listed / 2 + 1
+    let has_leases = node.quorum().roster().is_some_and(|roster| roster.leased);
+    !has_leases || running > listed / 2 + 1
 }
 
 /// Returns whether the registers can admit a wiped voter. That may take all voters, and takes a leader.

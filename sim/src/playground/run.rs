@@ -189,10 +189,7 @@ impl Run {
     #[must_use]
     pub fn plan(&self) -> Plan {
         let mut config = Preset::Lan.config("playground");
-        let mut settings = vec![Setting { field: Field::Election, value: 2 }];
-        if self.shards > 0 {
-            settings.push(Setting { field: Field::DurableVotes, value: 1 });
-        }
+        let settings = vec![Setting { field: Field::Election, value: 2 }];
         for setting in &settings {
             setting.apply(&mut config);
         }

@@ -95,12 +95,12 @@ class Cluster(ABC):
 
 class Bruit(Cluster):
     def __init__(
-        self, directory: str, attempt: float, is_persistent: bool = True, binary: str = "bruit"
+        self, directory: str, attempt: float, has_term: bool = True, binary: str = "bruit"
     ) -> None:
         super().__init__(directory, attempt)
         self.binary = binary
         self.addrs = free_addrs(3)
-        self.options = "--persistent-voters" if is_persistent else ""
+        self.options = "--lease-term 1s" if has_term else ""
 
     def command(self, arguments: str) -> list[str]:
         return [self.binary, *arguments.split()]
@@ -141,10 +141,11 @@ class Bruit(Cluster):
 
 
 class FastBruit(Bruit):
-    """Persistent voters with the preset `fast`."""
+    """Voters with a lease term and the preset `fast`."""
 
     def member_command(self, member: Member) -> list[str]:
-        return [*super().member_command(member), "--preset", "fast"]
+        self.options = "--lease-term 500ms --preset fast"
+        return super().member_command(member)
 
 
 class Etcd(Cluster):
@@ -196,8 +197,8 @@ def leader(cluster: Cluster) -> int:
 class Service(Bruit):
     """Three members of the tutorial's service."""
 
-    def __init__(self, directory: str, attempt: float, is_persistent: bool, binary: str) -> None:
-        super().__init__(directory, attempt, is_persistent, binary)
+    def __init__(self, directory: str, attempt: float, has_term: bool, binary: str) -> None:
+        super().__init__(directory, attempt, has_term, binary)
         self.log = Path(directory, "orders.log")
 
     def start(self, member: Member) -> None:
@@ -209,7 +210,7 @@ class Service(Bruit):
             "BRUIT_JOIN": ",".join(self.addrs),
             "BRUIT_VOTERS": "0,1,2",
             "BRUIT_STATE": str(member),
-            "BRUIT_PERSISTENT_VOTERS": str(bool(self.options)),
+            "BRUIT_LEASE_TERM": "1s" if self.options else "off",
         }
         with self.log.open("a") as log:
             process = subprocess.Popen([self.binary], cwd=self.directory, env=ENV | variables, stdout=log)

@@ -94,7 +94,8 @@ fn a_missing_roster_is_explained(recorder: &Recorder, member: &Bruit) {
 }
 
 fn a_lock_that_ends_with_a_leave_causes_no_warning(recorder: &Recorder) {
-    let builder = Builder::new("solo", Config::local("leave")).voters(["solo"]).new_cluster();
+    let builder =
+        Builder::new("solo", Config::local("leave")).voters(["solo"]).persistent_voters(false).new_cluster();
     let solo = builder.bind("127.0.0.1:0").connect().expect("the node starts");
     let task = solo.spawn_singleton("report", |lock| {
         lock.ended_within(Duration::from_secs(60));

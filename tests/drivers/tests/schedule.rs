@@ -8,7 +8,8 @@ use bruit::{Bruit, Config, Schedule};
 
 #[test]
 fn each_run_continues_where_the_last_success_ended() {
-    let builder = Bruit::builder("a", Config::local("test")).voters(["a"]).new_cluster();
+    let builder =
+        Bruit::builder("a", Config::local("test")).voters(["a"]).persistent_voters(false).new_cluster();
     let (bruit, _notices) = builder.start("127.0.0.1:0").expect("it starts");
     bruit.start().expect("it starts");
 

@@ -207,7 +207,7 @@ async fn a_restart_directly_after_a_drop_gets_the_port_and_the_state_directory()
 fn a_shard_set_closes_when_the_runtime_of_its_tasks_shuts_down() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let (_bruit, tasks) = runtime.block_on(async {
-        let builder = Bruit::builder("a", Config::local("orphans")).voters(["a"]);
+        let builder = Bruit::builder("a", Config::local("orphans")).voters(["a"]).persistent_voters(false);
         let bruit = builder.bind("127.0.0.1:0").connect().await.expect("the node starts");
         let tasks = bruit.spawn_shards(bruit::ShardSet::new("work", 1), |_| std::future::pending());
         (bruit, tasks.expect("the set opens"))
@@ -244,7 +244,7 @@ async fn sole_voter(gives_up_if_blocked: bool) -> Bruit {
     config.election.lease = Duration::from_millis(600);
     config.election.patience = Duration::from_millis(75);
 
-    let builder = Bruit::builder("a", config).voters(["a"]).new_cluster();
+    let builder = Bruit::builder("a", config).voters(["a"]).persistent_voters(false).new_cluster();
     builder
         .give_up_if_blocked(gives_up_if_blocked)
         .bind("127.0.0.1:0")

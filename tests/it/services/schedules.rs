@@ -74,8 +74,8 @@ fn schedules_keep_their_guarantee() {
 
 #[test]
 #[ignore = "long"]
-fn schedules_keep_their_guarantee_with_persistent_voters() {
-    test(None).env("BRUIT_PERSISTENT_VOTERS", "1").seeds(10..20).run();
+fn schedules_keep_their_guarantee_with_a_lease_term() {
+    test(None).env("BRUIT_LEASE_TERM", "1s").seeds(10..20).run();
 }
 
 #[test]

@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn every_preset_can_be_given_in_the_form_of_serde() {
-        for preset in [Config::fast("a"), Config::wan("b"), Config::small("c").with_persistent_voters()] {
+        for preset in [Config::fast("a"), Config::wan("b"), Config::small("c")] {
             let Value::Object(settings) = json!(preset) else { panic!("a configuration is a table") };
             assert_eq!(apply(&Config::lan("Test"), settings), Ok(preset));
         }

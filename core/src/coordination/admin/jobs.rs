@@ -88,7 +88,9 @@ impl Services<'_> {
             AdminOp::ChangeRoster(change) => {
                 self.as_own_change(change, job.id).and_then(|change| self.change_roster_for_job(change, cx))
             }
-            AdminOp::AddVoter(id) if !self.membership.peers().can_vote(*id) => Err(Rejected::MissingLayer),
+            AdminOp::AddVoter(id) if !self.membership.peers().has_coordination(*id) => {
+                Err(Rejected::MissingLayer)
+            }
             AdminOp::AddVoter(id) => {
                 let change = self.quorum.rosters.adding_voter(*id, self.name_if_live(*id));
                 change.and_then(|change| self.change_roster_for_job(change, cx))

@@ -47,7 +47,7 @@ impl StopObstacle {
     pub(super) fn describe(&self, explainer: Explainer<'_>) -> String {
         let name = |id: &NodeId| explainer.name_of(*id);
         match self {
-            Self::NoVoters => "this member knows no voters".into(),
+            Self::NoVoters => explainer.first_roster_wait().unwrap_or_else(|| "this member knows no voters".into()),
             Self::UnknownMember(id) => format!("{id} is not a known member"),
             Self::NoMajority { left, all } => format!("{left} of {all} voters would remain, which is no majority"),
             Self::NotUp(id) => format!("{} is not up", name(id)),

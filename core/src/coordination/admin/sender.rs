@@ -187,9 +187,9 @@ impl Services<'_> {
         match rejected {
             Rejected::NotStarted | Rejected::NotJoined => Some("this member has not joined yet".into()),
             Rejected::NoRoster if !expects_roster => None,
-            Rejected::NoRoster | Rejected::RosterOutdated => {
-                Some("the current roster has not arrived yet".into())
-            }
+            Rejected::NoRoster | Rejected::RosterOutdated => explainer
+                .first_roster_wait()
+                .or_else(|| Some("the current roster has not arrived yet".into())),
             Rejected::OtherRoster(id) => {
                 Some(format!("{} has not adopted the roster yet", explainer.name_of(*id)))
             }

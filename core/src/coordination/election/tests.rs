@@ -324,8 +324,11 @@ fn missing_roster_or_majority_is_reported_as_no_quorum() {
     lan.run(10_000);
     assert_eq!(lan.nodes[&1].election().leadership(), Leadership::NoQuorum);
 
+    lan.start(boot(4, 1), &config(ElectionMode::Lease));
+    lan.run(3_000);
     lan.command(1, Command::ChangeRoster(voters(1..=7)));
-    lan.run(10_000);
+    lan.nodes.remove(&4);
+    lan.run(90_000);
     assert_eq!(lan.nodes[&1].election().leadership(), Leadership::NoQuorum, "only 3 of 7 voters run");
 
     let RosterChange::Replace(three) = voters(1..=3) else { panic!("expected `Replace`") };

@@ -36,11 +36,6 @@ impl LeaseSettings {
         ElectionConfig { lease, drift_ppm, patience: lease, ..ElectionConfig::standard() }
     }
 
-    /// Returns the settings that cover the votes of both.
-    pub(super) fn longest(self, other: Self) -> Self {
-        Self { lease: self.lease.max(other.lease), drift_ppm: self.drift_ppm.max(other.drift_ppm) }
-    }
-
     fn grant(self) -> Duration {
         self.config().grant()
     }

@@ -261,9 +261,11 @@ fn holder_keeps_its_lock_when_the_leader_crashes() {
     let epoch = lan.now.as_nanos();
     for id in [leader, holder] {
         lan.start(boot(id, epoch), &lease_config());
+        let names = (1..=3).map(|id| (NodeId(id), format!("node-{id}")));
+        lan.command(id, Command::NameVoters(crate::membership::quorum::Voters::with_ids(names)));
     }
 
-    while lan.holder("x").is_none() {
+    while lan.holder("x").is_none() && lan.now.since(crashed) < Duration::from_secs(60) {
         lan.run(100);
     }
     assert_eq!(lan.holder("x").map(|(id, _)| id), Some(4));

@@ -26,7 +26,7 @@ use crate::api::action::Notice;
 use crate::api::command::{Answer, Command};
 use crate::api::config::{Config, ElectionMode};
 use crate::base::id::{NodeId, Slot, Version};
-use crate::membership::quorum::{Roster, RosterChange, Seat};
+use crate::membership::quorum::{Roster, RosterChange, Seat, Voters};
 use crate::node::Node;
 use crate::tests::lan::{Lan, addr};
 
@@ -63,6 +63,7 @@ impl Cluster {
 
     fn with_voters(voters: &[u64], configure: impl FnOnce(&mut Lan)) -> Self {
         let mut cluster = Self { lan: Lan::new(0) };
+        cluster.lan.confirms_all_writes = true;
         configure(&mut cluster.lan);
         for id in 1..=4 {
             cluster.start(id, |node| node);
@@ -105,6 +106,15 @@ impl Cluster {
 
     fn restart(&mut self, ids: &[u64]) {
         self.restart_as(ids, |node| node);
+    }
+
+    /// Gives the voters their list, so that they confirm a roster after they were wiped, and waits for a leader.
+    fn name_voters(&mut self, ids: &[u64]) {
+        for id in ids {
+            let voters = Voters::with_ids(ids.iter().map(|id| (NodeId(*id), format!("node-{id}"))));
+            self.lan.command(*id, Command::NameVoters(voters));
+        }
+        self.lan.run(15_000);
     }
 
     fn crash(&mut self, id: u64) {

@@ -10,10 +10,12 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{Evidence, Quorum, Roster, RosterChange, Timer, View, Voters};
+use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
 use crate::api::config::{Config, ElectionMode};
 use crate::api::error::Rejected;
+use crate::api::status::{StartupWait, WaitReason};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::membership::swim::Peers;
@@ -120,6 +122,8 @@ pub(super) struct Bootstrap {
     ids: Vec<NodeId>,
     roster: Roster,
     role: Role,
+    /// When the first voter should create the roster, if all voters run.
+    expected_at: Option<Time>,
     /// The version of the view when the creator was last determined, the phase, and whether this node had
     /// joined.
     inputs: Option<(u64, Phase, bool)>,
@@ -130,11 +134,17 @@ impl Quorum {
         let roster = voters.roster();
         let roster = roster.with_change(RosterChange::Replace(roster.clone()), self.rosters.local.me)?;
 
+        self.rosters.name_voters(&roster);
+
         let is_needed = !roster.nodes.is_empty() && !self.has_roster();
-        self.bootstrap =
-            is_needed.then(|| Bootstrap { ids: voters.ids(), roster, role: Role::Passive, inputs: None });
+        self.bootstrap = is_needed.then(|| Bootstrap {
+            ids: voters.ids(),
+            roster,
+            role: Role::Passive,
+            expected_at: None,
+            inputs: None,
+        });
         self.deadlines.cancel(Timer::FirstRoster);
-        self.has_named_voters = !voters.ids().is_empty();
         Ok(Answer::Done)
     }
 
@@ -151,7 +161,7 @@ impl Quorum {
     }
 
     /// Starts or cancels the wait before this node creates the roster. Called at the end of each event.
-    pub(crate) fn schedule_first_roster(&mut self, peers: Peers<'_>, cx: &Ctx<'_>) {
+    pub(crate) fn schedule_first_roster(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         if self.has_roster() {
             self.bootstrap = None;
         }
@@ -168,8 +178,27 @@ impl Quorum {
             if let Some(due) = self.creation_time(role, cx) {
                 self.deadlines.arm_by(Timer::FirstRoster, due, cx.now);
             }
+            self.announce_delay(&mut bootstrap, peers, cx);
         }
         self.bootstrap = Some(bootstrap);
+    }
+
+    /// Notifies the application when the delay before the first roster starts.
+    fn announce_delay(&self, bootstrap: &mut Bootstrap, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let has_creator = matches!(self.creator(&bootstrap.ids, peers), Creator::Me | Creator::Other(_));
+        if !has_creator || self.is_new_cluster {
+            bootstrap.expected_at = None;
+        } else if bootstrap.expected_at.is_none() {
+            let delay = cx.config.first_roster_delay();
+            bootstrap.expected_at = Some(cx.now + delay);
+            cx.out.notify(Notice::StartupWait(StartupWait::new(WaitReason::FirstRoster, delay)));
+        }
+    }
+
+    /// Returns the rest of the delay before the first roster.
+    pub(crate) fn first_roster_wait(&self, now: Time) -> Option<StartupWait> {
+        let expected_at = self.bootstrap.as_ref()?.expected_at.filter(|at| now < *at)?;
+        Some(StartupWait::new(WaitReason::FirstRoster, expected_at.since(now)))
     }
 
     /// Returns when this node creates the roster if it keeps its role.
@@ -246,7 +275,7 @@ impl Quorum {
         }
 
         match peers.may_publish() {
-            Err(Rejected::NotJoined) if self.has_named_voters => Ok(()),
+            Err(Rejected::NotJoined) if !self.rosters.named_voters.is_empty() => Ok(()),
             result => result,
         }
     }

@@ -78,9 +78,8 @@ spec:
             - { name: BRUIT_CLUSTER, value: shop }
             - { name: BRUIT_JOIN, value: "bruit-members:7946" }
             - { name: BRUIT_VOTERS, value: "bruit-0,bruit-1,bruit-2" }
-            # The voters keep their volumes, so starts and failovers take seconds. See "Restore" in
-            # docs/three-voters.md before you delete or restore one.
-            - { name: BRUIT_PERSISTENT_VOTERS, value: "true" }
+            # A crashed leader is replaced within a second.
+            - { name: BRUIT_LEASE_TERM, value: 1s }
             - { name: BRUIT_STATE, value: /var/lib/bruit/state }
             - { name: BRUIT_CONTROL, value: /run/bruit/agent.sock }
             # Serves /metrics, and also the member list, without authentication. On IPv6, write "[::]:7980".
@@ -177,7 +176,6 @@ spec:
             - { name: BRUIT_CLUSTER, value: shop }
             - { name: BRUIT_JOIN, value: "bruit-members:7946" }
             - { name: BRUIT_VOTERS, value: "bruit-0,bruit-1,bruit-2" }
-            - { name: BRUIT_PERSISTENT_VOTERS, value: "true" }
             # With this directory, a restarted container frees the locks of supervised jobs within seconds.
             - { name: BRUIT_STATE, value: /var/lib/bruit/state }
             - { name: BRUIT_CONTROL, value: /run/bruit/agent.sock }

@@ -35,7 +35,6 @@ spec:
             - { name: BRUIT_CLUSTER, value: shop }
             - { name: BRUIT_JOIN, value: "bruit-members:7946" }
             - { name: BRUIT_VOTERS, value: "bruit-0,bruit-1,bruit-2" }
-            - { name: BRUIT_PERSISTENT_VOTERS, value: "true" }
             # With this directory, a restarted container frees the shards of its predecessor within seconds.
             - { name: BRUIT_STATE, value: /var/lib/bruit/state }
             - name: BRUIT_NAME

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use bruit::internal::options::Protocol;
-use clap::{Args, ValueEnum};
+use bruit::internal::options::{Protocol, switch};
+use clap::{ArgAction, Args, ValueEnum};
 use tracing::level_filters::LevelFilter;
 
 use crate::cli::values::Kinds;
@@ -86,11 +86,12 @@ pub(crate) struct AgentArgs {
     /// takes precedence over this option.
     #[arg(long, value_name = "NAMES")]
     pub(crate) voters: Vec<String>,
-    /// Declare that the voters keep their state directories, as those of etcd do. Pass it to all agents.
+    /// Whether a voter needs --state.
     ///
-    /// Locks are then granted within seconds of a quick restart of all voters, and of a leader's crash. This option turns on
-    /// --confirm-roster, --lease-term and `election.trust_disk`, unless you set them yourself.
-    #[arg(long)]
+    /// With --persistent-voters=false, a voter without a state directory counts as wiped at each start. The
+    /// registers are then lost once all voters restart.
+    #[arg(long, value_name = "BOOL", value_parser = switch, action = ArgAction::Set)]
+    #[arg(num_args = 0..=1, require_equals = true, default_value = "true", default_missing_value = "true")]
     pub(crate) persistent_voters: bool,
     /// The duration of the leader's renewals, such as 1s, or `off` for a whole lease. A failover takes about this
     /// long.
@@ -98,12 +99,6 @@ pub(crate) struct AgentArgs {
     /// A leader that pauses for longer loses its role. This option sets `election.lease_term`.
     #[arg(long, value_name = "DURATION", value_parser = lease_term)]
     pub(crate) lease_term: Option<LeaseTerm>,
-    /// Keep a voter that has lost its disk from causing a second leader. Pass it to all agents.
-    ///
-    /// Such a voter abstains until a majority of the voters confirms its roster. If half or more of the
-    /// voters lose their disks, you must run `bruit recover`. This option sets `election.confirm_roster`.
-    #[arg(long)]
-    pub(crate) confirm_roster: bool,
     /// This member's election priority, from 0 to 4294967295. The highest priority wins.
     #[arg(long, value_name = "N", value_parser = priority, allow_negative_numbers = true)]
     pub(crate) priority: Option<u32>,

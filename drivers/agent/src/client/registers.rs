@@ -46,9 +46,11 @@ pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: boo
             fence: read_fence(*fence)?,
         },
         RegisterCommand::List { prefix, fence } => {
-            Request::RegisterList { prefix: prefix.clone(), fence: read_fence(*fence)? }
+            Request::RegisterList { prefix: prefix.clone(), fence: read_fence(*fence)?, inspect: false }
         }
-        RegisterCommand::Export { prefix } => Request::RegisterList { prefix: prefix.clone(), fence: None },
+        RegisterCommand::Export { prefix } => {
+            Request::RegisterList { prefix: prefix.clone(), fence: None, inspect: true }
+        }
         RegisterCommand::Status | RegisterCommand::Recover { yes: false, .. } => Request::RegisterStatus {},
         RegisterCommand::Recover { from, empty, yes: true } => {
             let unnamed = if *empty { RecoverySource::Empty } else { RecoverySource::Latest };
@@ -109,7 +111,7 @@ pub(super) fn list(
     prefix: &str,
     fence: Option<&FenceView>,
 ) -> Result<Vec<RegisterView>, Failure> {
-    let request = Request::RegisterList { prefix: prefix.to_owned(), fence: fence.cloned() };
+    let request = Request::RegisterList { prefix: prefix.to_owned(), fence: fence.cloned(), inspect: true };
     let Reply::Registers(registers) = session.request(&request)? else { return Err(unexpected_reply()) };
     Ok(registers)
 }

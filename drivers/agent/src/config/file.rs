@@ -16,8 +16,7 @@ use super::options::agent_options;
 
 /// Options that are aliases of settings. A file that sets both an option and its setting is rejected as
 /// ambiguous.
-pub(super) const SETTING_ALIASES: [(&str, &str); 5] = [
-    ("confirm-roster", "election.confirm_roster"),
+pub(super) const SETTING_ALIASES: [(&str, &str); 4] = [
     ("lease-term", "election.lease_term"),
     ("elect", "election.mode"),
     ("priority", "election.priority"),

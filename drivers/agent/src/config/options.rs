@@ -56,9 +56,14 @@ impl AgentOption {
         format!("BRUIT_{}", self.name().replace('-', "_").to_uppercase())
     }
 
-    /// Returns whether the option is a flag without a value.
+    /// Returns whether the option is either on or off. Its flag has no value, or an optional one if it is on by
+    /// default.
     pub(super) fn is_switch(&self) -> bool {
-        !self.0.get_action().takes_values()
+        !self.takes_values() || self.0.is_require_equals_set()
+    }
+
+    pub(super) fn takes_values(&self) -> bool {
+        self.0.get_action().takes_values()
     }
 
     pub(super) fn is_list(&self) -> bool {
@@ -87,7 +92,7 @@ impl AgentOption {
 
     /// Returns the command-line arguments that set this option to `values`.
     pub(super) fn to_args(&self, values: &[String]) -> Vec<String> {
-        if self.is_switch() {
+        if !self.takes_values() {
             let is_on = values.iter().any(|value| value == "true");
             return if is_on { vec![format!("--{}", self.name())] } else { Vec::new() };
         }
@@ -113,7 +118,7 @@ impl AgentOption {
         let name =
             self.0.get_value_names().and_then(|names| names.first()).map_or("VALUE", |name| name.as_str());
         match (self.is_switch(), self.is_list()) {
-            (true, _) => "false".to_owned(),
+            (true, _) => self.takes_values().to_string(),
             (_, true) => format!("[\"{name}\"]"),
             _ => format!("\"{name}\""),
         }

@@ -183,9 +183,12 @@ fn overridden_switch(option: &AgentOption, values: &[String], file: &ConfigFile)
 }
 
 fn flag_values(flags: &ArgMatches, option: &AgentOption) -> Vec<String> {
+    if option.is_switch() {
+        return vec![flags.get_flag(option.id()).to_string()];
+    }
+
     let raw = flags.get_raw(option.id()).into_iter().flatten();
-    let values: Vec<_> = raw.map(|value| value.to_string_lossy().into_owned()).collect();
-    if option.is_switch() { vec!["true".to_owned()] } else { values }
+    raw.map(|value| value.to_string_lossy().into_owned()).collect()
 }
 
 impl ResolvedOptions {
@@ -215,11 +218,6 @@ impl ResolvedOptions {
             }
         }
         misplaced
-    }
-
-    /// Returns whether any source sets an option, even if it turns a switch off.
-    pub(crate) fn is_set(&self, name: &str) -> bool {
-        self.values.contains_key(name)
     }
 
     /// Prefixes an error about an option, such as `--bind: ..`, with the variable or file line that set the

@@ -221,7 +221,7 @@ impl RequestHandler {
             Request::RegisterDelete { key, expect, fence } => {
                 self.register_write(RegisterRequest::delete(key), expect.as_deref(), fence)
             }
-            Request::RegisterList { prefix, fence } => self.register_list(prefix, fence),
+            Request::RegisterList { prefix, fence, inspect } => self.register_list(prefix, fence, inspect),
             Request::RegisterImport { entries, if_absent } => self.register_import(entries, if_absent),
             Request::RegisterStatus {} => Ok(self.register_status()),
             Request::RegisterQuota {} => self.register_quota(),

@@ -98,7 +98,6 @@ fn kubernetes_voters_are_the_pods_of_the_stateful_set() {
 
     for member in [voters, object(MANIFEST, "Deployment"), LIBRARY_MANIFEST] {
         assert_eq!(field(member, "- { name: BRUIT_VOTERS, value: "), format!("\"{}\" }}", pods.join(",")));
-        assert_eq!(field(member, "- { name: BRUIT_PERSISTENT_VOTERS, value: "), "\"true\" }");
         for shared in ["- { name: BRUIT_CLUSTER, ", "- { name: BRUIT_JOIN, ", "secret: "] {
             assert_eq!(field(member, shared), field(voters, shared));
         }

@@ -6,12 +6,48 @@ use std::process::{Output, Stdio};
 
 use crate::support::{Agent, KillOnDrop, bruit, start_trio};
 
-const OPTIONS: [&str; 3] = ["--voters", "a,b,c", "--persistent-voters"];
+const OPTIONS: [&str; 4] = ["--voters", "a,b,c", "--lease-term", "500ms"];
 
 fn voters(dir: &Path) -> [Agent; 3] {
     let agents = start_trio(dir, &OPTIONS, "");
-    assert_eq!(agents[0].cli_ok(&["can-stop", "--wait", "1m"]), "safe to stop\n");
+    let verdict = agents[0].cli_ok(&["can-stop", "--wait", "1m"]);
+    assert!(verdict.starts_with("safe to stop\nwarning: registers unused"), "{verdict}");
     agents
+}
+
+#[test]
+fn only_a_request_of_the_application_creates_the_registers() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [a, _b, c] = voters(dir.path());
+    let can_stop = || a.cli_ok(&["can-stop", "--wait", "1m"]);
+
+    for command in [&["register", "export"][..], &["schedules"], &["register", "status"], &["health"]] {
+        a.cli_ok(command);
+    }
+    assert!(can_stop().contains("registers unused"));
+
+    assert_eq!(a.cli(&["register", "get", "config"]).status.code(), Some(1));
+    assert_eq!(can_stop(), "safe to stop\n");
+    drop(c);
+    crate::support::wait_until("a write", || {
+        a.cli(&["register", "put", "config", "1"]).status.success().then_some(())
+    });
+}
+
+#[test]
+fn member_without_a_state_directory_neither_starts_as_a_voter_nor_becomes_one() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let agent = ["agent", "--cluster", "shop", "--name", "a", "--voters", "a", "--bind", "127.0.0.1:0"];
+    assert_outcome(&bruit().args(agent).output().expect("it runs"), 3, "needs a state directory");
+
+    let [a, _b, _c] = voters(dir.path());
+    let config = bruit::Config::local(crate::support::cluster_name());
+    let (worker, _notices) =
+        bruit::Bruit::builder("d", config).voters(["a", "b", "c"]).start("127.0.0.1:0").expect("it starts");
+    worker.join([&a.addr]).expect("the join starts");
+
+    let error = String::from_utf8(a.cli(&["roster", "add", "d"]).stderr).expect("text");
+    assert!(error.contains("d has no state directory"), "{error}");
 }
 
 #[track_caller]

@@ -121,8 +121,7 @@ fn resumed_leader_has_no_fencing_token_if_its_lease_has_expired() {
 #[test]
 fn a_permanent_leave_can_stay_until_the_vote_is_removed() {
     let dir = tempfile::tempdir().expect("a directory");
-    let [a, b, mut c] = start_trio(dir.path(), &["--voters", "a,b,c", "--confirm-roster"], "");
-    assert!(c.cli_ok(&["config"]).contains("confirm_roster = true"));
+    let [a, b, mut c] = start_trio(dir.path(), &["--voters", "a,b,c"], "");
     assert_eq!(c.cli(&["leave", "--stay-on-timeout"]).status.code(), Some(3));
 
     // Without a leader, no member removes the vote.

@@ -30,7 +30,7 @@ fn register_writers_cost_no_shard() {
     let seconds = std::env::var("BRUIT_SECONDS").map_or(20, |text| text.parse().expect("a number"));
 
     let dir = tempfile::tempdir().expect("a directory");
-    let options = ["--voters", "a,b,c", "--persistent-voters", "--preset", "fast"];
+    let options = ["--voters", "a,b,c", "--lease-term", "500ms", "--preset", "fast"];
     let first = Agent::start_with_args(dir.path(), "a", &[], &options);
     let _others = ["b", "c"].map(|name| Agent::start_with_args(dir.path(), name, &[&first.addr], &options));
     first.cli_ok(&["can-stop", "--wait", "1m"]);

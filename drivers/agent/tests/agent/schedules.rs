@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::protocol::Client;
 use crate::support::{Agent, KillOnDrop, bruit, signal, start_trio, wait_until};
 
-const VOTERS: [&str; 3] = ["--voters", "a,b,c", "--persistent-voters"];
+const VOTERS: [&str; 4] = ["--voters", "a,b,c", "--lease-term", "500ms"];
 
 /// One start of a job.
 #[derive(Clone, Debug)]

@@ -10,7 +10,10 @@ use crate::support::{Agent, cluster_name, wait_until};
 
 /// A member of the agent's cluster. The member `a` is the only voter.
 fn member(agent: &Agent, name: &str) -> Bruit {
-    let builder = Bruit::builder(name, Config::local(cluster_name())).voters(["a"]).new_cluster();
+    let builder = Bruit::builder(name, Config::local(cluster_name()))
+        .voters(["a"])
+        .persistent_voters(false)
+        .new_cluster();
     let (bruit, _notices) = builder.start("127.0.0.1:0").expect("the process starts");
     bruit.join([&agent.addr]).expect("the join starts");
     bruit

@@ -44,7 +44,7 @@ impl Hosts {
         _ = std::fs::remove_dir_all(self.dir.path().join("admin"));
 
         let seeds: Vec<&str> = self.addrs.values().map(String::as_str).collect();
-        let options = ["--voters", "a,b,c", "--persistent-voters"];
+        let options = ["--voters", "a,b,c", "--lease-term", "500ms"];
         self.admin = Some(Agent::start_with(self.dir.path(), "admin", &seeds, &options, SETTINGS));
     }
 
@@ -60,7 +60,7 @@ impl Hosts {
         config.election.patience = LEASE / 8;
         config.registers.timeout = Some(REGISTER_TIMEOUT);
 
-        let builder = Bruit::builder(name, config).voters(VOTERS).persistent_voters(true);
+        let builder = Bruit::builder(name, config).voters(VOTERS);
         let builder = builder.state_dir(self.dir.path().join(name).join("state"));
         let (bruit, _) = builder.start(&self.addrs[name]).expect("the voter starts");
         bruit.join(self.addrs.values().map(String::as_str)).expect("the seeds are valid");

@@ -34,19 +34,16 @@ fn warning_about_a_file_ends_when_the_file_is_corrected() {
 }
 
 #[test]
-fn waiting_voter_advises_persistent_voters_only_without_them() {
-    for switch in [&[][..], &["--persistent-voters"]] {
-        let dir = tempfile::tempdir().expect("a directory");
-        let options = [&["--voters", "a"], switch].concat();
-        let start = || Agent::start_with(dir.path(), "a", &[], &options, "");
-        start().wait("a leader", |line| line["event"] == "leader" && !line["token"].is_null());
+fn new_voter_says_why_it_waits_for_the_first_roster() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let agent =
+        Agent::start_with(dir.path(), "a", &[], &["--voters", "a"], "[membership]\nheal_interval = '1m'");
 
-        // The first process was killed, so the next one waits in either case.
-        let agent = start();
-        let status = wait_until("a wait", || {
-            Some(agent.cli_ok(&["status"])).filter(|text| text.contains(", because"))
-        });
-        assert_eq!(status.contains("BRUIT_PERSISTENT_VOTERS"), switch.is_empty(), "{status}");
+    wait_until("the reason", || agent.cli_ok(&["status"]).contains("no roster for up to").then_some(()));
+    for command in [&["lock", "job", "--try", "--", "true"][..], &["can-stop"]] {
+        let output = agent.cli(command);
+        let text = String::from_utf8_lossy(&output.stderr) + String::from_utf8_lossy(&output.stdout);
+        assert!(text.contains("members that remember an earlier one") && text.contains("another"), "{text}");
     }
 }
 

@@ -48,7 +48,7 @@ impl Driver {
             schedules.listed.clear();
         } else if self.node.registers().state() == Some(RegisterState::Serving) && !self.is_leaving() {
             self.monitoring.schedules.call =
-                Some(self.start_register_request(RegisterRequest::list(KEY_PREFIX), out));
+                Some(self.start_register_request(RegisterRequest::inspect(KEY_PREFIX), out));
         }
     }
 

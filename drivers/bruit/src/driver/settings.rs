@@ -35,8 +35,8 @@ pub(crate) struct Settings {
     pub config: Config,
     /// The layers that the node runs.
     pub layers: Layers,
-    /// Overrides `election.durable`, which a state directory otherwise enables.
-    pub durable_tokens: Option<bool>,
+    /// Whether the member refuses a vote unless it has a state directory.
+    pub votes_only_with_disk: bool,
     /// The directory that persists state across restarts. Without one, nothing is persisted.
     pub state_dir: Option<PathBuf>,
     /// The settings of the journal, which records every event. If `None`, no event is recorded.
@@ -59,7 +59,7 @@ impl Settings {
             tags: BTreeMap::new(),
             config,
             layers: Layers::ALL,
-            durable_tokens: None,
+            votes_only_with_disk: false,
             state_dir: None,
             journal: None,
             notices_max: None,
@@ -76,10 +76,6 @@ impl Settings {
     ///
     /// Fails if a setting is out of range, a directory is unusable, or no random bytes are available.
     pub(crate) fn start(mut self, runtime: Option<Arc<dyn Runtime>>) -> Result<Started, StartError> {
-        // A voter that has a disk persists its votes, so that fencing tokens do not depend on wall clocks.
-        let election = &mut self.config.election;
-        election.durable = self.durable_tokens.unwrap_or(election.durable || self.state_dir.is_some());
-
         let layers = self.layers;
         let notices_max = self.notices_max;
         let environment = Environment(runtime);
@@ -97,6 +93,7 @@ impl Settings {
         boot.zone = self.zone;
         boot.meta = self.meta;
         boot.tags = self.tags;
+        boot.votes_only_with_disk = self.votes_only_with_disk;
 
         // Validate the settings with a throwaway node before touching the disk.
         Node::with_layers(layers, boot.clone(), self.config.clone(), Time::ZERO)?;

@@ -112,7 +112,7 @@ macro_rules! schedule_items {
             ///
             /// Fails like [`Registers::list`].
             pub $($async)? fn schedules(&self) -> Result<Vec<crate::schedule::ScheduleStatus>, crate::error::register::RegisterError> {
-                let rows = self.registers().list(crate::schedule::KEY_PREFIX)$(.$await)??;
+                let rows = self.registers().inspect(crate::schedule::KEY_PREFIX)$(.$await)??;
                 Ok(rows.iter().filter_map(|(key, row)| crate::schedule::ScheduleStatus::read(key, &row.value)).collect())
             }
         }

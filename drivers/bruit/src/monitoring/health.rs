@@ -37,10 +37,6 @@ const NAMED_PEERS_MAX: usize = 3;
 /// The prefix of the warning that not all `--voters` are alive to create the first roster.
 const NO_VOTERS_YET: &str = "there are no voters yet";
 
-/// The remedy for voters whose roster no majority confirms.
-pub const UNCONFIRMED_REMEDY: &str = "check that all voters run and reach each other. Only if half or more of \
-    them have lost their disks, stop those, and run `bruit recover` with the names of the others";
-
 /// A condition that needs an operator's attention, although the member may be ready.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -207,12 +203,7 @@ fn mixed_layers(node: &Node) -> Option<HealthWarning> {
 
 /// Returns a warning if the roster gives votes to members that cannot vote.
 fn reduced_voters(node: &Node) -> Option<HealthWarning> {
-    let voters = node.quorum().roster()?.nodes.iter().filter(|(_, seat)| seat.voter).map(|(id, _)| *id);
-    let peers: Vec<String> = voters.filter(|id| !node.can_vote(*id)).map(|id| node_label(node, id)).collect();
-    if peers.is_empty() {
-        return None;
-    }
-
+    let peers = voter_labels(node, |id| !node.can_vote(id) && !node.lacks_disk(id))?;
     let text = format!(
         "voter without coordination: the vote of {} counts as down; start each voter with Layers::ALL, or remove it \
          from the roster",
@@ -391,15 +382,22 @@ fn other_leases(node: &Node) -> Option<HealthWarning> {
     Some(HealthWarning { peers, ..HealthWarning::new(WarningId::LeasesDiffer, text) })
 }
 
-/// Returns a warning if this member should trust its disk, but has become a voter without one.
+/// Returns a warning if the roster gives votes to members that refuse to vote without a state directory.
 fn diskless_voter(node: &Node) -> Option<HealthWarning> {
-    let lacks_disk = node.config().election.trust_disk && !node.config().election.durable;
+    let peers = voter_labels(node, |id| node.lacks_disk(id))?;
+    let text = format!(
+        "diskless voter: the vote of {} counts as down, because a voter needs a state directory; restart it with \
+         --state or BRUIT_STATE",
+        list_peers(&peers)
+    );
+    Some(HealthWarning { peers, ..HealthWarning::new(WarningId::DisklessVoter, text) })
+}
 
-    (lacks_disk && node.quorum().votes(node.id())).then(|| {
-        let text = "diskless voter: the voters are declared persistent, but this one stores no votes, so it waits \
-                    after each start; give it a state directory, and leave `election.durable` on";
-        HealthWarning::new(WarningId::DisklessVoter, text.to_owned())
-    })
+/// Returns the labels of the roster's voters that satisfy a condition, if there are any.
+fn voter_labels(node: &Node, condition: impl Fn(NodeId) -> bool) -> Option<Vec<String>> {
+    let voters = node.quorum().roster()?.nodes.iter().filter(|(_, seat)| seat.voter).map(|(id, _)| *id);
+    let labels: Vec<String> = voters.filter(|id| condition(*id)).map(|id| node_label(node, id)).collect();
+    (!labels.is_empty()).then_some(labels)
 }
 
 /// Describes a wait that a voter's longer lease causes, and what an operator can safely do about it.
@@ -452,24 +450,9 @@ fn shards_without_voters(node: &Node, now: Time, voter_names: &[String]) -> Opti
 
     (!expects_voters && node.readiness(now).is_ready() && node.open_shards().next().is_some()).then(|| {
         let text = "shards need voters: a shard set is open, but the cluster has no voters, so no member gets a shard; \
-                    give all members the same BRUIT_VOTERS, and voters with a lasting state directory also \
-                    BRUIT_PERSISTENT_VOTERS";
+                    give all members the same BRUIT_VOTERS";
         HealthWarning::new(WarningId::ShardsWithoutVoters, text.to_owned())
     })
-}
-
-/// Returns the setting that would avoid a wait, as a suffix for its description. It is empty if this member has it.
-#[must_use]
-pub fn wait_remedy(node: &Node, wait: StartupWait) -> &'static str {
-    let is_avoidable = wait.voter.is_none() && wait.reason != WaitReason::UnclaimedLocks;
-    let settings = node.config();
-
-    // The switch does not trust a disk that the registers distrust.
-    if is_avoidable && !settings.election.trust_disk && settings.registers.trust_disk {
-        "; BRUIT_PERSISTENT_VOTERS avoids this wait in a new cluster and after a graceful stop, but not after a crash"
-    } else {
-        ""
-    }
 }
 
 /// Describes how long a wait lasts, and why.
@@ -488,6 +471,10 @@ pub fn describe_wait(wait: StartupWait) -> String {
         WaitReason::Abstention => {
             format!("this voter abstains for {time}, because it may have granted a lease before its start")
         }
+        WaitReason::FirstRoster => format!(
+            "no roster for up to {time}, because new voters wait for members that remember an earlier one; the first \
+             lock follows about four leases later"
+        ),
         WaitReason::UnknownLocks => format!(
             "no new locks or shards for up to {time}, because the voters do not know which are still held"
         ),
@@ -525,8 +512,7 @@ fn ignored_clock(wall_nanos: u64) -> Option<String> {
 
 /// Returns a warning if there is no leader while members wait for the confirmation of their rosters.
 pub fn unconfirmed_warning(node: &Node, now: Time) -> Option<String> {
-    let has_confirmation = node.config().election.confirm_roster || node.quorum().has_confirming_voter();
-    if !has_confirmation || node.election().leadership() != Leadership::Vacant {
+    if node.election().leadership() != Leadership::Vacant {
         return None;
     }
 
@@ -537,10 +523,27 @@ pub fn unconfirmed_warning(node: &Node, now: Time) -> Option<String> {
     let remedy = if now.since(Time::ZERO) < node.config().election.lease * 2 {
         "That is normal just after a start".to_owned()
     } else {
-        format!("If this persists, {UNCONFIRMED_REMEDY}")
+        format!("If this persists, {}", unconfirmed_remedy(node))
     };
     is_blocked
         .then(|| format!("roster unconfirmed: members that started without it do not vote yet. {remedy}"))
+}
+
+/// Returns what an operator can do about an unconfirmed roster. A recovery can lose writes, so it comes last.
+#[must_use]
+pub fn unconfirmed_remedy(node: &Node) -> String {
+    let list = if node.quorum().matches_named_voters() {
+        String::new()
+    } else {
+        let voters = voter_labels(node, |_| true).unwrap_or_default().join(",");
+        format!(
+            "this member's list of voters is missing or outdated: restart the voters with BRUIT_VOTERS={voters}. Then "
+        )
+    };
+    format!(
+        "{list}check that all voters run and reach each other. Only if half or more of them are lost or wiped, and one \
+         cannot return, stop the wiped ones, and run `bruit recover` with the names of the others"
+    )
 }
 
 /// Returns a warning if there is no leader because all candidates have resigned.

@@ -31,7 +31,6 @@ use tracing::level_filters::LevelFilter;
 use tracing::subscriber::NoSubscriber;
 
 use crate::base::text::harmless;
-use crate::monitoring::health::wait_remedy;
 use crate::subscriptions::notices::DriverNotice;
 
 mod kind;
@@ -131,7 +130,6 @@ fn with_cause(text: String, notice: &DriverNotice, node: &Node, circumstances: C
         {
             format!("{text}. {NO_VOTERS_HINT}")
         }
-        Some(Notice::StartupWait(wait)) => text + wait_remedy(node, *wait),
         Some(_) | None => text,
     }
 }

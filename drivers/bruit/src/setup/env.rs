@@ -96,10 +96,9 @@ impl Setup {
         let mut setup = identity(layers, &variables, config(&variables)?, is_dev)?;
         read_network(&variables, &mut setup)?;
         setup.settings.journal = variables.text("BRUIT_JOURNAL")?.map(JournalSettings::new);
-        setup.env.confirm_roster = variables.parse("BRUIT_CONFIRM_ROSTER", options::switch)?;
-        setup.env.lease_term =
-            variables.parse("BRUIT_LEASE_TERM", options::lease_term)?.map(Option::unwrap_or_default);
-        setup.has_persistent_voters = variables.switch("BRUIT_PERSISTENT_VOTERS")?;
+        setup.env.lease_term = variables.parse("BRUIT_LEASE_TERM", options::lease_term)?.flatten();
+        setup.settings.votes_only_with_disk =
+            variables.parse("BRUIT_PERSISTENT_VOTERS", options::switch)?.unwrap_or(true);
         setup.env.spelling = spelling;
 
         let voters = variables.parse("BRUIT_VOTERS", options::voters)?.filter(|names| !names.is_empty());
@@ -130,30 +129,11 @@ impl Setup {
             .map_err(StartError::Variable)
     }
 
-    /// Combines the settings of the election. A value of the program wins over a variable, and both win over the
-    /// switch for persistent voters. A program cannot turn a safety option of the environment off by omitting it.
-    fn choose_election_settings(&mut self) {
-        // A member for development is its own voter, and has no disk.
-        self.has_persistent_voters &= self.env.dev_cluster.is_none();
-
-        let given = self.settings.config.election.clone();
-        if self.has_persistent_voters {
-            self.settings.config = self.settings.config.clone().with_persistent_voters();
-        }
-
-        let election = &mut self.settings.config.election;
-        if let Some(confirms) = self.env.confirm_roster {
-            election.confirm_roster = given.confirm_roster || confirms;
-        }
-        if let Some(term) = self.env.lease_term {
-            election.lease_term = given.lease_term.or_else(|| Some(term).filter(|term| !term.is_zero()));
-        }
-    }
-
     /// Applies the environment's choices to the final settings.
     pub(crate) fn apply_env_choices(&mut self) -> Result<(), StartError> {
-        self.choose_election_settings();
         let settings = &mut self.settings;
+        let election = &mut settings.config.election;
+        election.lease_term = election.lease_term.or(self.env.lease_term);
 
         // Only the random name makes it safe to skip the start-up waits.
         if self.env.dev_cluster.as_ref().is_some_and(|cluster| *cluster != settings.config.cluster) {
@@ -443,15 +423,13 @@ mod tests {
     }
 
     #[test]
-    fn the_default_name_follows_the_final_address_and_setters_keep_the_safety_options() {
-        let mut setup = read(&[("BRUIT_CONFIRM_ROSTER", "yes")], CLUSTER).expect("valid");
+    fn the_default_name_follows_the_final_address() {
+        let mut setup = read(&[], CLUSTER).expect("valid");
         setup.bind = ":7001".to_owned();
-        setup.settings.config.election.confirm_roster = false;
         setup.apply_env_choices().expect("no conflict");
 
         let settings = &setup.settings;
         assert!(settings.name.ends_with("-7001") && settings.id == NodeId::from_name(&settings.name));
-        assert!(setup.settings.config.election.confirm_roster);
 
         let mut dev = read(&[("BRUIT_DEV", "1")], &[]).expect("valid");
         dev.settings.config.cluster = "shop".to_owned();
@@ -468,26 +446,16 @@ mod tests {
     }
 
     #[test]
-    fn explicit_values_win_over_the_switch_for_persistent_voters() {
-        let settings = |variables: &[(&str, &str)], change: fn(&mut Config)| {
-            let defaults = [CLUSTER, &[("BRUIT_PERSISTENT_VOTERS", "1")]].concat();
-            let mut setup = read(variables, &defaults).expect("valid");
-            change(&mut setup.settings.config);
+    fn the_lease_term_is_off_unless_it_is_set() {
+        let term = |variables: &[(&str, &str)]| {
+            let mut setup = read(variables, CLUSTER).expect("valid");
             setup.apply_env_choices().expect("no conflict");
-
-            let election = setup.settings.config.election;
-            (election.confirm_roster, election.trust_disk, election.lease_term.map(|term| term.as_millis()))
+            setup.settings.config.election.lease_term
         };
 
-        assert_eq!(settings(&[], |_| {}), (true, true, Some(1_000)));
-        assert_eq!(settings(&[("BRUIT_PRESET", "wan")], |_| {}), (true, true, Some(3_000)));
-        assert_eq!(
-            settings(&[("BRUIT_CONFIRM_ROSTER", "0"), ("BRUIT_LEASE_TERM", "off")], |_| {}),
-            (false, true, None)
-        );
-        assert_eq!(settings(&[("BRUIT_LEASE_TERM", "2s")], |_| {}), (true, true, Some(2_000)));
-        assert_eq!(settings(&[], |config| config.registers.trust_disk = false), (true, false, Some(1_000)));
-        assert_eq!(settings(&[("BRUIT_DEV", "1")], |_| {}), (false, false, None));
+        assert_eq!(term(&[("BRUIT_PERSISTENT_VOTERS", "1")]), None);
+        assert_eq!(term(&[("BRUIT_LEASE_TERM", "off")]), None);
+        assert_eq!(term(&[("BRUIT_LEASE_TERM", "2s")]), Some(Duration::from_secs(2)));
     }
 
     #[test]

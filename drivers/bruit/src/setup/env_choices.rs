@@ -11,8 +11,7 @@ pub(crate) struct EnvChoices {
     pub(crate) derives_name: bool,
     /// The random name of the cluster, if `BRUIT_DEV` is set.
     pub(crate) dev_cluster: Option<String>,
-    pub(crate) confirm_roster: Option<bool>,
-    /// The term of lease renewals. Zero stands for a whole lease.
+    /// The term of lease renewals, which applies unless the program sets one.
     pub(crate) lease_term: Option<Duration>,
     pub(crate) spelling: Spelling,
 }

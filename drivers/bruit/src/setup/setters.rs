@@ -14,7 +14,6 @@ macro_rules! builder_methods {
         /// | `BRUIT_NAME` | The unique name of this member | the host name and the port |
         /// | `BRUIT_BIND` | The address to bind | port 7946 on all interfaces |
         /// | `BRUIT_STATE` | The [state directory](Self::state_dir), which voters need | none |
-        /// | `BRUIT_PERSISTENT_VOTERS=1` | [The voters keep their state directories](Self::persistent_voters) | off |
         /// | `BRUIT_KEYRING` | The [key file](Self::keyring) | no encryption |
         /// | `BRUIT_DEV=1` | Runs a temporary cluster of one member, on loopback | off |
         ///
@@ -185,8 +184,7 @@ macro_rules! builder_methods {
         /// Persists state across restarts in this directory, which is created if it is missing. A relative
         /// path is resolved at the start, like those of the journal, the key file and the peers file.
         ///
-        /// This also enables `election.durable`, so that fencing tokens keep increasing when voters restart.
-        /// To opt out, call `durable_tokens(false)`.
+        /// A [voter](Self::voters) needs one, for its votes and its copy of the registers.
         pub fn state_dir(mut self, path: impl Into<std::path::PathBuf>) -> Self {
             self.setup.settings.state_dir = Some(path.into());
             self
@@ -223,7 +221,8 @@ macro_rules! builder_methods {
         /// all voters have run for [a while](crate::Config::first_roster_delay), the first in `names` creates it. If it
         /// has not done so after `quorum.timeout`, another voter does.
         ///
-        /// An existing roster takes precedence over `names`. To change the roster, use
+        /// Each voter needs a [state directory](Self::state_dir). An existing roster takes precedence over `names`.
+        /// To change the roster, use
         /// [`change_roster`](super::Admin::change_roster).
         pub fn voters(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
             if self.setup.settings.layers.has_coordination() {
@@ -233,24 +232,14 @@ macro_rules! builder_methods {
             self
         }
 
-        /// Declares that the voters keep their [state directories](Self::state_dir), as those of etcd do. The cluster
-        /// then grants locks and shards within seconds of a graceful restart of all voters within one lease, and of
-        /// a leader's crash. Set it on all members.
+        /// Sets whether a voter needs a [state directory](Self::state_dir). The default is `true`: a member without
+        /// one can neither start as one of its [`voters`](Self::voters), nor be given a vote. A member with a custom
+        /// socket or runtime never needs one.
         ///
-        /// It applies [`Config::with_persistent_voters`](crate::Config::with_persistent_voters). To
-        /// turn one of those settings off, pass `false` here, and the others to
-        /// [`configure`](Self::configure).
-        ///
-        /// A member that is among its own [`voters`](Self::voters) fails to start without a state directory.
-        ///
-        /// Locks that are still held when all voters stop stay reserved for about four leases after the next
-        /// start. A member that
-        /// gets its vote later and has no state directory raises a warning, and waits as without this option.
-        ///
-        /// An explicit value takes precedence, such as `BRUIT_CONFIRM_ROSTER=0` or `BRUIT_LEASE_TERM=off`.
-        #[doc(alias = "trust_disk", alias = "failover")]
-        pub const fn persistent_voters(mut self, enabled: bool) -> Self {
-            self.setup.has_persistent_voters = enabled;
+        /// With `false`, such a voter counts as wiped at each start. **The registers are then lost once all voters
+        /// restart**, and fencing tokens depend on the wall clocks.
+        pub const fn persistent_voters(mut self, are_required: bool) -> Self {
+            self.setup.settings.votes_only_with_disk = are_required;
             self
         }
 
@@ -266,16 +255,6 @@ macro_rules! builder_methods {
         /// ballot. Without a state directory, a restart cannot be detected.
         pub const fn new_cluster(mut self) -> Self {
             self.setup.is_new_cluster = true;
-            self
-        }
-
-        /// Sets whether a voter persists its votes. This overrides `election.durable`, which a
-        /// [`state_dir`](Self::state_dir) enables by default.
-        ///
-        /// With `false`, elections never wait for the disk, but **fencing tokens can decrease** if a majority
-        /// of the voters restart and a wall clock is behind. With `true`, the node needs a state directory.
-        pub const fn durable_tokens(mut self, enabled: bool) -> Self {
-            self.setup.settings.durable_tokens = Some(enabled);
             self
         }
 

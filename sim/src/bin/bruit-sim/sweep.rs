@@ -37,7 +37,7 @@ pub(super) struct Arguments {
     #[command(flatten)]
     jobs: Jobs,
     /// The plan generator: mixed (all features together), small (mixed, with few members and a light load),
-    /// restarts (small, with many stops and restarts of persistent voters), procedures (interrupted changes
+    /// restarts (small, with many stops and restarts of voters), procedures (interrupted changes
     /// of the voters and their settings), age (faults after long churn), basic (a seed's plan never changes),
     /// wide (all kinds of fault), or a generator for one feature: elections, generations, topology, store or
     /// locks

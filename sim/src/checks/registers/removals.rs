@@ -83,14 +83,15 @@ mod tests {
     use bruit_core::Event;
 
     use super::*;
-    use crate::checks::election::fixture::{leader, lease_config};
+    use crate::checks::election::fixture::leader;
     use crate::checks::registers::tests::histories::put;
-    use crate::checks::tests::fixture::{Fixture, join_with_voters, node};
+    use crate::checks::tests::fixture::{Fixture, config, join_with_voters, node};
 
     /// Returns a history in which member 1 becomes the sole voter, after the disk of the process `failed` has
     /// been failing for a minute.
     fn removal(failed: u32) -> Fixture {
-        let mut before = node(1, 1, lease_config());
+        // With leases, a roster would need both voters to run.
+        let mut before = node(1, 1, config());
         join_with_voters(&mut before, [1, 2], Time::ZERO);
         let adopted = Notice::Roster { version: before.quorum().version(), overruled: false };
 

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use super::Builder;
 use crate::base::Index;
-use crate::faults::{DELAY, Field, Kind, Setting};
+use crate::faults::{DELAY, Kind};
 use crate::kernel::{LeaderFault, Op};
 use crate::network::{Delay, Link, NetworkConfig};
 
@@ -55,12 +55,6 @@ impl Builder {
 
     /// Slows down all disks or about half of them, at `start` or for the whole run.
     fn slow_disks(&mut self, start: Duration, delay: Duration) {
-        // Enable durable votes, because otherwise elections would not wait for the disk.
-        if self.has_leases() {
-            self.plan.settings.retain(|setting| setting.field != Field::DurableVotes);
-            self.plan.settings.push(Setting { field: Field::DurableVotes, value: 1 });
-        }
-
         let at = if self.random.chance(250_000) { Duration::ZERO } else { start };
         let are_all_slow = self.random.chance(600_000);
         for node in (0..self.plan.nodes).map(Index) {

@@ -6,7 +6,6 @@ use core::time::Duration;
 use bruit_core::admin::{AdminOp, AdminRequest};
 use bruit_core::quorum::{Roster, RosterChange, Seat};
 use bruit_core::{Command, NodeId};
-use serde_json::json;
 
 use super::Builder;
 use crate::base::{Index, Purpose, Random};
@@ -23,8 +22,8 @@ impl Builder {
         let main_stream = core::mem::replace(&mut self.random, Random::of(self.plan.seed, Purpose::Mixed, 5));
         self.act(Duration::ZERO, Op::HealQuorumFirst);
 
-        if self.has_leases() && self.random.chance(350_000) {
-            self.confirm_rosters();
+        if self.has_leases() {
+            self.skip_draw();
         }
         if self.has_leases() && self.random.chance(250_000) {
             self.checked_voter_change();
@@ -42,15 +41,6 @@ impl Builder {
             self.lasting_faults(start, unit);
         }
         self.random = main_stream;
-    }
-
-    /// Turns on `election.confirm_roster`. A first roster then needs running voters, so it is repeated.
-    pub(super) fn confirm_rosters(&mut self) {
-        self.set("election.confirm_roster", json!(true));
-        let first = self.plan.acts.iter().find(|act| act.at.is_zero() && matches!(act.op, Op::Roster { .. }));
-        if let Some(op) = first.map(|act| act.op.clone()) {
-            self.act(super::WARM_UP / 2, op);
-        }
     }
 
     /// Returns whether healing may restart this member. It must not revive one that a fault has retired.

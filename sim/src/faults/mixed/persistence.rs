@@ -1,32 +1,28 @@
-//! The parts of a mixed plan for voters that trust their disks, and for restarts in quick succession (rules E25 and
-//! E28).
+//! The parts of a mixed plan for restarts in quick succession (rules E25 and E28).
 
 use core::time::Duration;
 
 use bruit_core::Command;
-use serde_json::json;
 
 use super::{Builder, Focus};
 use crate::base::{Index, Purpose, Random};
 use crate::kernel::{Memory, Op};
 use crate::network::{InFlight, Partition};
 
-const TRUST_DISK: &str = "election.trust_disk";
 /// The number of members that can be voters.
 const CANDIDATES_MAX: u32 = 5;
 const SHORTEST: Duration = Duration::from_millis(1);
 
 impl Builder {
-    /// Adds the settings and the restarts. This step has a random stream of its own, to keep the rest of the plan
+    /// Adds the restarts. This step has a random stream of its own, to keep the rest of the plan
     /// unchanged.
-    pub(super) fn persistent_voters(&mut self, focus: Focus) {
+    pub(super) fn quick_restarts(&mut self, focus: Focus) {
         let main_stream = core::mem::replace(&mut self.random, Random::of(self.plan.seed, Purpose::Mixed, 7));
         if self.random.chance(if focus == Focus::Restarts { 150_000 } else { 500_000 }) {
             self.act(Duration::ZERO, Op::Reboots);
         }
 
         if focus == Focus::Restarts || self.random.chance(300_000) {
-            self.trust_disks();
             if self.random.chance(300_000) {
                 self.disturb_founding();
             }
@@ -41,22 +37,6 @@ impl Builder {
 
     fn candidates(&self) -> Vec<Index> {
         (0..self.plan.nodes.min(CANDIDATES_MAX)).map(Index).filter(|node| self.may_crash(*node)).collect()
-    }
-
-    fn trust_disks(&mut self) {
-        self.set("election.durable", json!(true));
-        if self.random.chance(700_000) {
-            return self.set(TRUST_DISK, json!(true));
-        }
-
-        let nodes: Vec<Index> =
-            (0..self.plan.nodes).map(Index).filter(|_| self.random.chance(700_000)).collect();
-        if !nodes.is_empty() {
-            self.act(
-                Duration::ZERO,
-                Op::SetFor { nodes, setting: TRUST_DISK.to_owned(), value: json!(true) },
-            );
-        }
     }
 
     /// Restarts one voter while the first leases and locks are granted, and cuts another member off.

@@ -1,4 +1,4 @@
-//! Plans in which persistent voters go through the manual's procedures: the first start, a change of the
+//! Plans in which voters go through the manual's procedures: the first start, a change of the
 //! voters, a force, a change of the lease, and the [guarded](guards) ones. No majority is lost, so the
 //! oracle's operator may not force a roster.
 
@@ -29,7 +29,7 @@ const CHANGE_WRITES: u32 = 6;
 pub(in crate::faults) fn plan(seed: u64) -> Plan {
     let mut random = Random::of(seed, Purpose::Mixed, 8);
     let mut voters = [1, 1, 2, 3, 3, 3, 4, 5][random.position(8)];
-    let mut builder = Builder::with_persistent_voters(seed, voters, random);
+    let mut builder = Builder::with_voters(seed, voters, random);
 
     builder.first_start(voters);
     if voters >= 3 && Random::of(seed, Purpose::Mixed, 10).chance(400_000) {
@@ -63,7 +63,7 @@ const fn id(node: Index) -> NodeId {
 impl Builder {
     /// Starts a plan with two members besides the voters. The first may get a vote, and the last stays a
     /// worker.
-    fn with_persistent_voters(seed: u64, voters: u32, random: Random) -> Self {
+    fn with_voters(seed: u64, voters: u32, random: Random) -> Self {
         let config = Preset::Lan.config("sim");
         let plan = Plan {
             seed,
@@ -82,11 +82,6 @@ impl Builder {
         let mut builder = Self { plan, config, size: Size::Small, random };
 
         builder.set("election.mode", json!("lease"));
-        builder.set("election.durable", json!(true));
-        for setting in ["election.confirm_roster", "election.trust_disk"] {
-            let is_on = builder.random.chance(850_000);
-            builder.set(setting, json!(is_on));
-        }
         if builder.random.chance(300_000) {
             builder.set("election.lease_term", json!("1s"));
         }

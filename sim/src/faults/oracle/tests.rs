@@ -11,8 +11,6 @@ fn after_faults(faults: &[Op]) -> Result<(Oracle, Sim<Node>, Plan), Violation> {
     let acts = json!([
         { "at": "0s", "op": "set", "setting": "election.mode", "value": "lease" },
         { "at": "0s", "op": "set", "setting": "election.lease", "value": "2s" },
-        { "at": "0s", "op": "set", "setting": "election.durable", "value": true },
-        { "at": "0s", "op": "set", "setting": "election.confirm_roster", "value": true },
         { "at": "0s", "op": "name-voters", "voters": 3 },
         { "at": "9s", "op": "register", "node": "n1", "action": "put", "key": "k" },
     ]);
@@ -60,7 +58,12 @@ fn operator_repairs_a_cluster_that_has_lost_its_majority() -> Result<(), Violati
 fn operator_forces_a_roster_only_if_the_plan_explains_the_lost_majority() -> Result<(), Violation> {
     let wipe = |node| [Op::Crash { node }, Op::Restart { node, memory: Memory::Amnesia }];
     let wipes = [Index(1), Index(2)].map(wipe).concat();
-    let (oracle, mut sim, mut plan) = after_faults(&wipes)?;
+
+    // With a current list, the wiped voters would need no operator.
+    let outdated_list = Op::NameVoters { voters: 2 };
+    let (oracle, mut sim, mut plan) = after_faults(&[vec![outdated_list.clone()], wipes.clone()].concat())?;
+    plan.acts.retain(|act| !matches!(act.op, Op::NameVoters { .. }));
+    plan.acts.push(Act { at: Duration::ZERO, op: outdated_list });
 
     let violation = oracle.serve_with_quorum(&mut sim, &plan).expect_err("the plan loses no disk");
     assert_eq!((violation.check, sim.applied().forced_rosters), ("CE6", 0));

@@ -19,7 +19,7 @@ impl ExtraFaultsBuilder {
         let uses_leases = self.random().chance(700_000) || self.has_locks;
         let lease = Field::Lease.draw(self.random());
         let mode = Setting { field: Field::Election, value: 1 + u64::from(uses_leases) };
-        let others = [Field::Patience, Field::NeedsQuorum, Field::DriftPpm, Field::DurableVotes];
+        let others = [Field::Patience, Field::NeedsQuorum, Field::DriftPpm];
         let others = others.map(|field| field.draw(self.random()));
         self.plan.settings.extend([mode, lease].into_iter().chain(others));
 

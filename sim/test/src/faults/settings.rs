@@ -158,7 +158,6 @@ fields! {
     // The lower bound covers the simulated clocks, which run up to 20 000 ppm too fast or too slow.
     DriftPpm = "election.drift_ppm", 20_000..=40_000 "",
         |config, value| config.election.drift_ppm = clamp_u32(value);
-    DurableVotes = "election.durable", 0..=1 "", |config, value| config.election.durable = value > 0;
 }
 
 impl Field {

@@ -18,6 +18,8 @@ use crate::process::{Join, Process, Spawn};
 
 /// How often [`Op::AwaitLeader`] looks for a leader.
 const LEADER_POLL: Duration = Duration::from_millis(100);
+/// Until this time, [`Op::Roster`] repeats a first roster that the node has refused.
+const FIRST_ROSTER_PATIENCE: Time = Time::from_secs(10);
 
 impl<P: Process> Sim<P> {
     /// Applies an operation immediately.
@@ -119,7 +121,18 @@ impl<P: Process> Sim<P> {
             }
             Op::Roster { node, voters, others, domains } => {
                 let roster = self.roster(Index(0), voters, others, domains);
-                self.command(node, Command::ChangeRoster(RosterChange::Replace(roster)))
+                self.command(node, Command::ChangeRoster(RosterChange::Replace(roster)))?;
+
+                // A first roster with leases needs running voters, which the node must discover first.
+                let lacks_roster =
+                    self.cluster.node(node).is_some_and(|node| node.quorum().roster().is_none());
+                if lacks_roster && self.cluster.now < FIRST_ROSTER_PATIENCE {
+                    self.schedule(
+                        self.cluster.now + LEADER_POLL,
+                        Op::Roster { node, voters, others, domains },
+                    );
+                }
+                Ok(())
             }
             // These operations already took effect when the nodes were created.
             Op::Set { .. }

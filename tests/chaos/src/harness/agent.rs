@@ -135,7 +135,7 @@ impl Agent {
         super::transport::configure_agent(&mut command, &context.dir);
         command.args(["--bind", &seeds[id.0], "--join", &seeds.join(","), "--voters", &voters.join(",")]);
         command.arg("--state").arg(context.path(id, "state")).arg("--control").arg(context.path(id, "sock"));
-        context.settings.configure(context, id, &mut command);
+        context.settings.configure(context, &mut command);
         disks::attach_agent(context, id, &mut command);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
 

@@ -98,9 +98,8 @@ impl Context {
         let limits = Limits::new(options.preset.lease());
         let other_voters: &[AgentId] = if options.other_voters { &[AgentId(1), AgentId(3)] } else { &[] };
         let mut oracle = Oracle::new(agents, limits);
-        let mut settings = Settings::new(seed, limits.lease);
+        let settings = Settings::new(seed, limits.lease);
         if other.is_some() {
-            settings = settings.for_mixed_releases();
             oracle.expect_no_increments();
         }
         if options.other_voters {

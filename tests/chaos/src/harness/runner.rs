@@ -174,7 +174,7 @@ impl Runner {
 
         let names: Vec<_> = order.iter().map(ToString::to_string).collect();
         let leader = leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string());
-        let fault = self.context.settings.tolerated(step.fault);
+        let fault = step.fault;
         let duration = step.duration;
         let names = names.join(" ");
         self.context

@@ -91,7 +91,7 @@ conformance! {
     locks::a_lock_has_only_one_holder_at_a_time,
     locks::a_lock_waiter_that_gives_up_leaves_its_turn_to_the_next_local_one,
     stopping::a_stop_or_a_drop_persists_the_delayed_writes,
-    stopping::a_voter_with_a_state_directory_stores_its_votes_unless_it_opts_out,
+    stopping::a_voter_with_a_state_directory_stores_its_votes,
     stopping::subscriptions_end_only_after_the_last_disk_write,
     stopping::stopping_releases_the_port_even_if_a_handle_still_exists,
     stopping::debug_output_omits_stored_values,

@@ -63,25 +63,20 @@ pub(crate) fn a_stop_or_a_drop_persists_the_delayed_writes([kind, ..]: [DriverKi
     }
 }
 
-pub(crate) fn a_voter_with_a_state_directory_stores_its_votes_unless_it_opts_out(
-    [kind, ..]: [DriverKind; 3],
-) {
-    for (durable_tokens, has_ballot) in [(None, true), (Some(false), false)] {
-        let dir = tempfile::tempdir().expect("a directory");
-        let options = Options {
-            state_dir: Some(dir.path().to_owned()),
-            voters: Some((vec!["a"], Duration::from_secs(2))),
-            new_cluster: true,
-            durable_tokens,
-            ..Options::default()
-        };
-        let node = kind.start_with("a", options);
-        node.start().expect("the cluster starts");
-        until("a lease", || on_either!(&node, bruit => bruit.token()).is_some());
+pub(crate) fn a_voter_with_a_state_directory_stores_its_votes([kind, ..]: [DriverKind; 3]) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let options = Options {
+        state_dir: Some(dir.path().to_owned()),
+        voters: Some((vec!["a"], Duration::from_secs(2))),
+        new_cluster: true,
+        ..Options::default()
+    };
+    let node = kind.start_with("a", options);
+    node.start().expect("the cluster starts");
+    until("a lease", || on_either!(&node, bruit => bruit.token()).is_some());
 
-        node.stop();
-        assert_eq!(dir.path().join(Slot::Ballot.file_name()).exists(), has_ballot);
-    }
+    node.stop();
+    assert!(dir.path().join(Slot::Ballot.file_name()).exists());
 }
 
 pub(crate) fn stopping_releases_the_port_even_if_a_handle_still_exists([kind, ..]: [DriverKind; 3]) {

@@ -52,7 +52,6 @@ pub(crate) struct Options {
     /// The names of the voters, and the length of their lease.
     pub(crate) voters: Option<(Vec<&'static str>, Duration)>,
     pub(crate) new_cluster: bool,
-    pub(crate) durable_tokens: Option<bool>,
     pub(crate) register_timeout: Option<Duration>,
 }
 
@@ -95,9 +94,7 @@ macro_rules! builder {
         if let Some((names, _)) = $options.voters {
             builder = builder.voters(names);
         }
-        if let Some(enabled) = $options.durable_tokens {
-            builder = builder.durable_tokens(enabled);
-        }
+        builder = builder.persistent_voters(false);
         if $options.new_cluster {
             builder = builder.new_cluster();
         }

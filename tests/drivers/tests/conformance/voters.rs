@@ -63,7 +63,10 @@ pub(crate) fn a_follower_changes_the_voters_through_the_leader(kinds: [DriverKin
         Node::Udp { bruit, .. } => bruit.admin().can_stop(Some(c.id())),
         Node::Tokio { bruit, host, .. } => host.handle.block_on(bruit.admin().can_stop(Some(c.id()))),
     };
-    assert_eq!(warnings, Ok(Vec::new()));
+    assert!(
+        matches!(warnings.as_deref(), Ok([text]) if text.starts_with("registers unused")),
+        "{warnings:?}"
+    );
 
     let recovery = match &b {
         Node::Udp { bruit, .. } => bruit.admin().recover_majority(&[b.id()]),

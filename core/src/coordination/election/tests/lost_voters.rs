@@ -44,13 +44,9 @@ impl Lan {
         lan
     }
 
-    fn grown_with_confirmation() -> Self {
-        Self::grown(|lan| lan.configure(|config| config.election.confirm_roster = true))
-    }
-
     /// Returns only the wiped voter 2. Its roster is unconfirmed, and came from voter 1, which has crashed.
     fn unconfirmed_survivor() -> Self {
-        let mut lan = Self::grown_with_confirmation();
+        let mut lan = Self::grown(|_| {});
         lan.nodes.remove(&3);
         lan.stored.retain(|(id, ..)| *id != 2);
         lan.restart_durably(&[2]);
@@ -133,7 +129,7 @@ fn sole_survivor_with_seeds_leads_after_each_forced_roster() {
 // Rule E33.
 #[test]
 fn wiped_founder_does_not_lead_with_an_outdated_roster() {
-    let mut lan = Lan::grown_with_confirmation();
+    let mut lan = Lan::grown(|_| {});
     lan.side.extend([(1, 1), (4, 1)]);
     lan.stored.retain(|(id, ..)| *id != 1);
 
@@ -157,7 +153,6 @@ fn roster_from_before_the_leases_needs_a_confirmation_too() {
     lan.run(3_000);
 
     lan.confirms_all_writes = true;
-    lan.configure(|config| config.election.confirm_roster = true);
     lan.stored.retain(|(id, ..)| *id != 1);
     lan.restart_durably(&[1, 2]);
     assert_eq!(lan.leaders(), []);
@@ -166,7 +161,7 @@ fn roster_from_before_the_leases_needs_a_confirmation_too() {
 // Rule E33.
 #[test]
 fn wiped_majority_needs_a_forced_roster() {
-    let mut lan = Lan::grown_with_confirmation();
+    let mut lan = Lan::grown(|_| {});
     lan.stored.retain(|(id, ..)| *id == 3);
     lan.restart_durably(&[1, 2]);
     assert_eq!(lan.leaders(), []);
@@ -179,8 +174,26 @@ fn wiped_majority_needs_a_forced_roster() {
 
 // Rule E33.
 #[test]
+fn wiped_majority_confirms_only_the_roster_of_its_list_and_only_with_all_voters() {
+    for (list, running, leaders) in [(&[1, 2, 3][..], 3, 1), (&[1, 2], 3, 0), (&[1, 2, 3], 2, 0)] {
+        let mut lan = Lan::grown(|_| {});
+        lan.nodes.retain(|id, _| *id <= running || *id > 3);
+        lan.stored.retain(|(id, ..)| *id > 2);
+        lan.restart_durably(&[1, 2]);
+
+        for id in [1, 2] {
+            let names = list.iter().map(|id| (NodeId(*id), format!("n{id}")));
+            lan.command(id, Command::NameVoters(Voters::with_ids(names)));
+        }
+        lan.run(20_000);
+        assert_eq!(lan.leaders().len(), leaders, "list {list:?}, {running} voters run");
+    }
+}
+
+// Rule E33.
+#[test]
 fn wiped_voter_is_confirmed_although_acks_miss_the_probe_timeout() {
-    let mut lan = Lan::grown_with_confirmation();
+    let mut lan = Lan::grown(|_| {});
     lan.delay = Duration::from_millis(400);
     lan.stored.retain(|(id, ..)| *id != 2);
     lan.restart_durably(&[2]);
@@ -192,7 +205,7 @@ fn wiped_voter_is_confirmed_although_acks_miss_the_probe_timeout() {
 // Rule E33.
 #[test]
 fn roster_that_could_not_be_confirmed_is_refused() {
-    let mut lan = Lan::grown_with_confirmation();
+    let mut lan = Lan::grown(|_| {});
     assert_eq!(lan.refused(1, forced([1, 8, 9])), Rejected::TooFewVoters);
 }
 
@@ -235,21 +248,6 @@ fn forced_roster_has_leases_if_its_voters_grant_them() {
     assert!(!is_leased(&lan), "the author's own mode does not count");
 }
 
-// Rule E33.
-#[test]
-fn member_without_the_setting_confirms_the_roster_that_it_forces() {
-    let mut lan = Lan::grown_with_confirmation();
-    lan.stored.retain(|(id, ..)| ![1, 2].contains(id));
-    lan.restart_durably(&[1, 2]);
-    lan.configure(|config| config.election.confirm_roster = false);
-    lan.restart_durably(&[4]);
-    assert_eq!(lan.leaders().len(), 0);
-
-    lan.command(4, forced([1, 2, 3]));
-    lan.run(15_000);
-    assert_eq!(lan.leaders().len(), 1);
-}
-
 // Rule E28.
 #[test]
 fn member_that_may_lead_takes_a_new_boot_at_a_rejoin_without_a_roster() {
@@ -267,7 +265,7 @@ fn member_that_may_lead_takes_a_new_boot_at_a_rejoin_without_a_roster() {
 // Rule E33.
 #[test]
 fn wiped_voter_is_confirmed_through_a_helper() {
-    let mut lan = Lan::grown_with_confirmation();
+    let mut lan = Lan::grown(|_| {});
     lan.set_broken_links([(1, 2)]);
     lan.stored.retain(|(id, ..)| *id != 2);
 

@@ -5,7 +5,7 @@
 //! `docs/guarantees.md`, and to the known limits of rule E3:
 //!
 //! - A member sees the advertised leases immediately.
-//! - A directory that has had a stand-in is next used by the process that has left it, which rejoins.
+//! - A directory whose stand-in had another lease is next used by the process that has left it, which rejoins.
 //! - That process does not crash before the writes of its rejoin are complete.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -38,7 +38,6 @@ type Directory = Vec<(Slot, Vec<u8>)>;
 struct Process {
     voter: Voter,
     settings: ElectionConfig,
-    trusts_disk: bool,
     owner: Owner,
     epoch: u64,
     directory: Directory,
@@ -49,7 +48,7 @@ struct Process {
 }
 
 impl Process {
-    fn start(id: NodeId, mut directory: Directory, lease: Duration, trusts_disk: bool, now: Time) -> Self {
+    fn start(id: NodeId, mut directory: Directory, lease: Duration, now: Time) -> Self {
         let settings = ElectionConfig {
             mode: ElectionMode::Lease,
             durable: true,
@@ -66,17 +65,8 @@ impl Process {
         let voter = Voter::restore(&boot, epoch, epoch, &settings, now).expect("the directory is intact");
         write(&mut directory, Slot::Epoch, epoch.to_le_bytes().into());
         let (owner, unwritten) = (Owner { id, boot: epoch }, VecDeque::new());
-        let mut process = Self {
-            voter,
-            settings,
-            trusts_disk,
-            owner,
-            epoch,
-            directory,
-            unwritten,
-            round: epoch,
-            leads_until: now,
-        };
+        let mut process =
+            Self { voter, settings, owner, epoch, directory, unwritten, round: epoch, leads_until: now };
 
         process.call(now, |voter, env, out| {
             voter.on_new_voters([1, 0], env);
@@ -91,7 +81,6 @@ impl Process {
             now,
             wall_clock: WALL_CLOCK,
             settings: &self.settings,
-            trusts_disk: self.trusts_disk,
             is_voter: true,
             is_sole_voter: false,
             is_confirmed: true,
@@ -169,7 +158,7 @@ impl World {
         let seats = [1, 2, 3].map(|id| {
             let long_voters = [&[2][..], &[2], &[1, 2], &[]][usize::from(bytes[0] % 4)];
             let lease = if long_voters.contains(&id) { LONG } else { SHORT };
-            let own = Process::start(NodeId(id), Vec::new(), lease, !seed.is_multiple_of(3), Time::ZERO);
+            let own = Process::start(NodeId(id), Vec::new(), lease, Time::ZERO);
             Seat { own, left_at: None, stand_in: None }
         });
 
@@ -229,8 +218,8 @@ impl World {
     fn disturb(&mut self, index: usize) {
         let (choice, is_long) = (self.rng.below(10), self.chance(70));
         let (now, seat) = (self.now, &mut self.seats[index]);
-        let Process { owner, trusts_disk, epoch, .. } = seat.own;
-        let start = |directory, lease| Process::start(owner.id, directory, lease, trusts_disk, now);
+        let Process { owner, epoch, .. } = seat.own;
+        let start = |directory, lease| Process::start(owner.id, directory, lease, now);
         let (lease, other_lease) =
             (seat.own.settings.lease, if seat.own.settings.lease == LONG { SHORT } else { LONG });
 
@@ -252,6 +241,11 @@ impl World {
                 if choice == 6 {
                     seat.own.voter.on_predecessor_ended(owner.boot, now.since(left_at), now);
                 }
+            }
+            // The voter has run without its volume, and returns with it. Its saved votes know nothing of that run.
+            (Some(_), Some(stand_in), 0..5) if stand_in.settings.lease == lease => {
+                seat.own = start(seat.own.directory.clone(), lease);
+                (seat.left_at, seat.stand_in) = (None, None);
             }
             (Some(_), ..) => {
                 (seat.left_at, seat.stand_in) = (None, None);

@@ -31,16 +31,15 @@ fn voters() -> Voters {
 }
 
 impl Lan {
-    fn trusting_disks() -> Self {
+    fn with_disks() -> Self {
         let mut lan = Self::new(0);
         lan.confirms_all_writes = true;
-        lan.configure(|config| config.election.trust_disk = true);
         lan
     }
 
     /// Returns a new cluster of three voters and a worker, which grants locks.
     fn founded() -> Self {
-        let mut lan = Self::trusting_disks();
+        let mut lan = Self::with_disks();
         for id in 1..=WORKER {
             lan.start_voting(boot(id, 1), None);
         }
@@ -165,8 +164,7 @@ fn saved_votes_count_for_one_lease() {
 // Rule E25.
 #[test]
 fn voters_of_a_manual_roster_wait_and_report_it() {
-    let mut lan = Lan::trusting_disks();
-    lan.configure(|config| config.election.confirm_roster = true);
+    let mut lan = Lan::with_disks();
     for id in VOTERS {
         lan.start(boot(id, 1), &config());
     }
@@ -217,22 +215,15 @@ fn voters_that_stop_together_release_their_locks_and_resume_at_once() {
 
 // Rule E25.
 #[test]
-fn saved_votes_need_the_setting_and_an_unused_disk() {
-    let without_setting = |lan: &mut Lan| lan.configure(|config| config.election.trust_disk = false);
-    let after_a_crash = |lan: &mut Lan| {
-        lan.restart_from_disk(&VOTERS);
-        lan.run(2_000);
-        lan.nodes.retain(|id, _| *id == WORKER);
-    };
+fn saved_votes_need_an_unused_disk() {
+    let mut lan = Lan::founded();
+    lan.stop_gracefully(&VOTERS);
+    lan.restart_from_disk(&VOTERS);
+    lan.run(2_000);
+    lan.nodes.retain(|id, _| *id == WORKER);
 
-    for change in [without_setting, after_a_crash] {
-        let mut lan = Lan::founded();
-        lan.stop_gracefully(&VOTERS);
-        change(&mut lan);
-
-        lan.restart_from_disk(&VOTERS);
-        assert!(lan.millis_to_lock(1, "job") > LONG_WAIT_MS);
-    }
+    lan.restart_from_disk(&VOTERS);
+    assert!(lan.millis_to_lock(1, "job") > LONG_WAIT_MS);
 }
 
 // Rule E25.
@@ -254,7 +245,7 @@ fn resumed_voter_grants_no_renewal_before_its_saved_votes_are_outdated() {
 #[test]
 fn known_length_of_a_sole_voters_stop_counts_towards_the_expiry_of_held_locks() {
     for (stopped_for, wait) in [(0, LONG_WAIT_MS..23_000), (15, 8_000..13_000)] {
-        let mut lan = Lan::trusting_disks();
+        let mut lan = Lan::with_disks();
         for id in [1, WORKER] {
             lan.start(boot(id, 1), &config());
         }

@@ -139,7 +139,8 @@ fn new_leader_delays_locks_if_a_voter_lost_its_lock_summary() {
     for (uptime, wait) in [(0, RESERVATION_MS..30_000), (4_000, 0..8_000)] {
         let mut lan = cluster();
         let leader = lan.lease_owner();
-        lan.start_with_seeds(1, boot(1, lan.now.as_nanos()), &lease_config(), &[2]);
+        lan.confirms_all_writes = true;
+        lan.start_with_seeds(1, lan.boot_from_disk(1), &lease_config(), &[2]);
         lan.run(uptime);
 
         lan.nodes.remove(&leader);

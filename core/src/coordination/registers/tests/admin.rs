@@ -203,7 +203,10 @@ fn addition_before_a_needed_recovery_is_refused_without_a_wait() {
 #[test]
 fn stop_check_passes_without_creating_the_registers() {
     let mut cluster = Cluster::unused(|_| {});
-    assert_eq!(cluster.run(AdminOp::CheckStop(None)), AdminResponse::SafeToStop { warnings: Vec::new() });
+    let AdminResponse::SafeToStop { warnings } = cluster.run(AdminOp::CheckStop(None)) else {
+        panic!("no verdict")
+    };
+    assert!(matches!(&warnings[..], [text] if text.contains("needs all voters")), "{warnings:?}");
     assert!(!cluster.lan.nodes[&3].registers().is_in_use());
     assert!(cluster.failure(AdminOp::CheckStop(Some(NodeId(9)))).contains("not a known member"));
 }

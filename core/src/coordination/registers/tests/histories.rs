@@ -19,7 +19,7 @@ impl Cluster {
     }
 
     /// Returns a cluster in which voters 2 and 3 have the value `majority`. Voter 1 has lost its disk,
-    /// learned an outdated roster from member 4, and written `minority`.
+    /// confirmed the outdated roster of member 4 with an outdated list, and written `minority`.
     fn with_two_histories() -> Self {
         let mut cluster = Self::with_partitioned_histories();
         cluster.lan.side.clear();
@@ -37,6 +37,7 @@ impl Cluster {
         cluster.lan.side.extend([(1, 1), (4, 1)]);
         cluster.lan.stored.retain(|(id, ..)| *id != 1);
         cluster.restart(&[1, 4]);
+        cluster.name_voters(&[1]);
         cluster.put("minority");
         cluster
     }

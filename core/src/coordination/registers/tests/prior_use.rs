@@ -19,6 +19,11 @@ impl Cluster {
         self.lan.in_flight.clear();
     }
 
+    /// Makes the voters promise, but creates no table.
+    fn inspect(&mut self) {
+        assert_eq!(self.request(RegisterRequest::inspect("")), Ok(RegisterResponse::List(vec![])));
+    }
+
     fn wipe(&mut self, ids: &[u64]) {
         self.lan.stored.retain(|(id, ..)| !ids.contains(id));
     }
@@ -115,6 +120,7 @@ fn wiped_voters_learn_of_the_registers_from_any_member() {
     cluster.crash_all();
     cluster.wipe(&[1, 2, 3]);
     cluster.restart(&[1, 2, 3, 4]);
+    cluster.name_voters(&[1, 2, 3]);
 
     // The voters have stored the fact, so they do not depend on member 4.
     cluster.crash_all();
@@ -129,7 +135,7 @@ fn wiped_voters_learn_of_the_registers_from_any_member() {
 #[test]
 fn first_write_waits_until_every_voter_has_stored_the_fact() {
     let mut cluster = Cluster::unused(|_| {});
-    assert_eq!(cluster.get(), ABSENT);
+    cluster.inspect();
     cluster.lan.stalled_slot = Some(Slot::RegisterUse);
     let request = cluster.submit(4, Command::Register(RegisterRequest::put("key", "first")));
 
@@ -189,7 +195,7 @@ fn damaged_files_of_an_earlier_release_set_the_fact() {
 #[test]
 fn placeholder_of_an_earlier_release_sets_the_fact() {
     let mut cluster = Cluster::unused(|_| {});
-    assert_eq!(cluster.get(), ABSENT);
+    cluster.inspect();
     let mut placeholder = Table::default();
     placeholder.origin = u64::MAX;
     placeholder.stamp = Stamp::LOST;
@@ -206,9 +212,9 @@ fn placeholder_of_an_earlier_release_sets_the_fact() {
 }
 
 #[test]
-fn damage_after_a_read_needs_no_recovery() {
+fn damage_after_an_inspection_needs_no_recovery() {
     let mut cluster = Cluster::unused(|_| {});
-    assert_eq!(cluster.get(), ABSENT);
+    cluster.inspect();
     cluster.damage_registers(&[1]);
     cluster.restart(&[1]);
 
@@ -223,7 +229,7 @@ fn registers_without_disks_start_empty_after_all_voters_restart() {
             let boot = crate::tests::lan::boot(id, cluster.lan.now.as_nanos());
             cluster.lan.start_with_seeds(id, boot, &super::config(), &[4]);
         }
-        cluster.lan.run(25_000);
+        cluster.name_voters(&[1, 2, 3]);
     };
     let mut cluster = Cluster::unused(|_| {});
     start_without_disks(&mut cluster);

@@ -25,15 +25,25 @@ fn unused_registers_cause_no_messages_or_writes() {
 
 // Rule I7.
 #[test]
-fn unfenced_reads_create_no_table() {
+fn inspection_creates_no_table() {
     let mut cluster = Cluster::unused(|_| {});
-    assert_eq!(cluster.get(), Ok(RegisterResponse::Value(None)));
-    assert_eq!(cluster.request(RegisterRequest::list("")), Ok(RegisterResponse::List(Vec::new())));
+    assert_eq!(cluster.request(RegisterRequest::inspect("")), Ok(RegisterResponse::List(Vec::new())));
     assert!(cluster.lan.nodes.values().all(|node| node.registers().state() == Some(RegisterState::Unused)));
 
-    // Each read needs fresh responses, because another leader may have created the table.
+    // Each one needs fresh responses, because another leader may have created the table.
     cluster.crash(1);
-    assert_eq!(cluster.get(), unavailable(RegisterState::WaitingFor(node_ids(&[1]))));
+    let result = cluster.request(RegisterRequest::inspect(""));
+    assert_eq!(result, unavailable(RegisterState::WaitingFor(node_ids(&[1]))));
+}
+
+// Rule I7.
+#[test]
+fn majority_serves_after_the_first_read() {
+    let mut cluster = Cluster::unused(|_| {});
+    assert_eq!(cluster.get(), Ok(RegisterResponse::Value(None)));
+
+    cluster.crash(1);
+    cluster.put("first");
 }
 
 // Rule I8.
@@ -217,6 +227,7 @@ fn lost_result_is_not_repeated_after_its_generation_was_archived() {
     let mut cluster = Cluster { lan: Lan::new(0) };
     cluster.lan.configure(|config| config.registers.timeout = Some(Duration::from_secs(60)));
     cluster.lan.side = [(3, 1), (4, 1)].into();
+    cluster.lan.confirms_all_writes = true;
     for id in 1..=4 {
         cluster.start(id, |node| node);
     }

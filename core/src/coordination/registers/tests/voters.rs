@@ -140,6 +140,7 @@ fn sixteenth_voter_is_refused_while_registers_are_in_use() {
     for id in 5..=9 {
         cluster.start(id, |node| node);
     }
+    cluster.lan.run(5_000);
     let ids: Vec<u64> = (1..=16).collect();
     assert_eq!(cluster.change_roster(&RosterChange::Force(roster_of(&ids[..15]))), Ok(()));
     cluster.lan.run(20_000);

@@ -38,7 +38,7 @@ fn cluster(lists: &[&[u64]]) -> Lan {
 
 /// Adds a member whose disk has a roster of voters that no longer exist.
 fn add_stale_member(lan: &mut Lan, id: u64) {
-    let mut old = Lan::with(id, &config());
+    let mut old = Lan::with(9, &config());
     old.run(3_000);
     old.command(id, Command::ChangeRoster(RosterChange::Replace(named_voters(&[7, 8, 9]).roster())));
     old.run(1_000);
@@ -47,6 +47,7 @@ fn add_stale_member(lan: &mut Lan, id: u64) {
         let stored = old.stored.iter().rfind(|(by, slot, ..)| (*by, *slot) == (id, wanted));
         (wanted, stored.expect("the slot was written").3.clone())
     });
+    lan.confirms_all_writes = true;
     lan.start(boot(id, 2).with_slots(restored), &config());
 }
 

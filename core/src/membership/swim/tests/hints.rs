@@ -18,6 +18,7 @@ fn config() -> Config {
 /// Runs a cluster until its hints are stored, and then crashes all members.
 fn crashed(members: u64) -> Lan {
     let mut lan = Lan::new(members);
+    lan.confirms_all_writes = true;
     lan.run(3_000);
     lan.nodes.clear();
     lan.in_flight.clear();

@@ -7,8 +7,6 @@ use bruit::core::election::WaitReason;
 use bruit::core::quorum::Reason;
 use bruit::core::{MemberState, Node, NodeId, Rejected, Time};
 
-use bruit::internal::health::wait_remedy;
-
 use crate::base::duration::{format_ms, millis};
 use crate::base::label::node_label;
 use crate::member::errors;
@@ -48,11 +46,6 @@ impl Obstacle {
 
     fn with_time(self, prefix: &str, time: Duration) -> Self {
         Self { remaining: format!("{prefix} {}", format_ms(millis(time))), ..self }
-    }
-
-    /// Appends the setting that avoids the wait. It must follow the time.
-    fn with_remedy(self, remedy: &str) -> Self {
-        Self { remaining: self.remaining + remedy, ..self }
     }
 
     pub(super) fn text(&self) -> String {
@@ -105,10 +98,8 @@ impl Obstacle {
         if is_hidden || node.member(holder).is_none_or(|member| member.state != MemberState::Down) {
             return Self::new(Kind::Held, format!("{name} holds it"));
         }
-        // The holder's TTL is unknown, so report the longest time for which the leader reserves a lock: four
-        // lease durations plus the clock drift.
         Self::new(Kind::Held, format!("{name} holds it, but is down"))
-            .with_time("; unless it returns, its lock expires within", node.config().election.lease * 17 / 4)
+            .with_time("; unless it returns, its lock expires within", lock_expiry(node))
     }
 
     fn delayed_by_leader(node: &Node, leader: &str, now: Time) -> Self {
@@ -122,21 +113,24 @@ impl Obstacle {
 
         // Only the leader knows how long it waits, because it may have seen a longer lease than this member has.
         let usual = node.locks().failover_wait(now);
-        let remedy = wait.map_or("", |wait| wait_remedy(node, wait));
         match wait.filter(|_| node.election().token(now).is_some()) {
-            Some(wait) => Self::new(Kind::Unknown, reason)
-                .with_time(", for at most", wait.remaining)
-                .with_remedy(remedy),
+            Some(wait) => Self::new(Kind::Unknown, reason).with_time(", for at most", wait.remaining),
             None if usual.is_zero() => Self::new(
                 Kind::Unknown,
                 format!(
                     "the leader {leader} has not granted it yet; `bruit status` on {leader} shows if it waits"
                 ),
             ),
-            None => Self::new(Kind::Unknown, reason)
-                .with_time(", which normally takes at most", usual)
-                .with_remedy(remedy),
+            None => Self::new(Kind::Unknown, reason).with_time(", which normally takes at most", usual),
         }
+    }
+
+    fn first_roster(node: &Node, now: Time) -> Self {
+        let reason =
+            "no roster yet: new voters wait for members that remember an earlier one, and then for its locks";
+        let delay = node.startup_wait(now).filter(|wait| wait.reason == WaitReason::FirstRoster);
+        let remaining = delay.map_or(Duration::ZERO, |wait| wait.remaining) + lock_expiry(node);
+        Self::new(Kind::Rejected, reason).with_time(", which normally takes another", remaining)
     }
 
     fn no_leader(node: &Node, now: Time) -> Self {
@@ -149,7 +143,6 @@ impl Obstacle {
         {
             Self::new(Kind::Unknown, "no leader yet: voters abstain after their start")
                 .with_time(", this one for another", wait.remaining)
-                .with_remedy(wait_remedy(node, wait))
         } else if let Some(wait) = node.long_wait(now) {
             let voter = wait.voter.map(|id| node_label(node, id)).unwrap_or_default();
             Self::new(Kind::Unknown, format!("no leader: the voter {voter} abstains"))
@@ -167,26 +160,32 @@ impl Obstacle {
     }
 }
 
+/// Returns the longest time for which a leader reserves a lock whose TTL is unknown: four leases plus the clock drift.
+fn lock_expiry(node: &Node) -> Duration {
+    node.config().election.lease * 17 / 4
+}
+
 /// Why the cluster cannot grant any lock yet, although the node has queued the request.
-pub(super) fn unavailability_reason(node: &Node, voters: &[String]) -> Option<String> {
+pub(super) fn unavailability(node: &Node, voters: &[String], now: Time) -> Option<Obstacle> {
     let quorum = node.quorum();
-    match quorum.roster() {
+    let reason = match quorum.roster() {
         _ if node.me().is_none() || quorum.reason() == Reason::NotJoined => {
-            Some(errors::explain_rejection(node, &Rejected::NotJoined))
+            errors::explain_rejection(node, &Rejected::NotJoined)
         }
-        Some(roster) => (!roster.leased).then(|| NO_LEASES_MESSAGE.to_owned()),
-        None if voters.is_empty() => None,
-        None => {
-            let missing = warnings::voters(node, voters).map(|missing| missing.text);
-            Some(missing.unwrap_or_else(|| "no roster yet: the voters are creating it".to_owned()))
-        }
-    }
+        Some(roster) => (!roster.leased).then(|| NO_LEASES_MESSAGE.to_owned())?,
+        None if voters.is_empty() => return None,
+        None => match warnings::voters(node, voters) {
+            Some(missing) => missing.text,
+            None => return Some(Obstacle::first_roster(node, now)),
+        },
+    };
+    Some(Obstacle::new(Kind::Rejected, reason))
 }
 
 pub(super) fn no_voters_message(node: &Node) -> String {
     let name = node_label(node, node.id());
     format!(
         "locks need voters; start all agents with the same --voters list, or a single agent with --voters {name} \
-         (for a trial, with --dev). The variable is BRUIT_VOTERS; see also BRUIT_PERSISTENT_VOTERS"
+         (for a trial, with --dev). The variable is BRUIT_VOTERS"
     )
 }

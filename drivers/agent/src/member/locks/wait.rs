@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::client::Event;
 use super::hold::Grant;
-use super::obstacle::{Kind, NO_LEASES_MESSAGE, Obstacle, no_voters_message, unavailability_reason};
+use super::obstacle::{Kind, NO_LEASES_MESSAGE, Obstacle, no_voters_message, unavailability};
 use super::{Task, lock_mutex};
 use crate::base::label::harmless;
 use crate::member::errors;
@@ -119,9 +119,9 @@ impl<'a> Task<'a> {
         }
         let state = lock.state();
         let now = self.locks.bruit.clock().now();
-        self.locks.bruit.read(|node| match unavailability_reason(node, &self.locks.voters) {
-            Some(reason) => Obstacle::new(Kind::Rejected, reason),
-            None => Obstacle::of(node, lock.name(), state, now),
+        self.locks.bruit.read(|node| {
+            unavailability(node, &self.locks.voters, now)
+                .unwrap_or_else(|| Obstacle::of(node, lock.name(), state, now))
         })
     }
 

@@ -99,7 +99,27 @@ macro_rules! register_methods {
             &self,
             prefix: impl Into<String>,
         ) -> Result<std::collections::BTreeMap<String, Register>, RegisterError> {
-            let RegisterResponse::List(rows) = self.request(RegisterRequest::list(prefix))$(.$await)?? else {
+            self.rows(RegisterRequest::list(prefix))$(.$await)?
+        }
+
+        /// Reads like [`list`](Self::list), for monitoring or a backup. Unlike any other request, it leaves
+        /// [unused registers](RegisterRequest::inspect) unused.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`request`](Self::request).
+        pub $($async)? fn inspect(
+            &self,
+            prefix: impl Into<String>,
+        ) -> Result<std::collections::BTreeMap<String, Register>, RegisterError> {
+            self.rows(RegisterRequest::inspect(prefix))$(.$await)?
+        }
+
+        $($async)? fn rows(
+            &self,
+            request: RegisterRequest,
+        ) -> Result<std::collections::BTreeMap<String, Register>, RegisterError> {
+            let RegisterResponse::List(rows) = self.request(request)$(.$await)?? else {
                 return Err(RegisterErrorKind::Unknown.into());
             };
             Ok(rows.into_iter().collect())

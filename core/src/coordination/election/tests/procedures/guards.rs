@@ -119,7 +119,7 @@ fn voters_without_directories_may_increase_their_lease_but_not_reduce_it() {
         for (ids, lease) in [(1..=3, before), (1..=1, after)] {
             cluster.lan.stored.clear();
             cluster.start(ids, |start| {
-                start.config.election.durable = false;
+                start.boot.restored = None;
                 start.config.election.lease = lease;
             });
             cluster.lan.run(10_000);

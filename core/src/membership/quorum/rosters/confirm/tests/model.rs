@@ -5,6 +5,7 @@
 //! - A wipe loses a whole directory. Damage loses only its roster, and leaves its identity on the disk.
 //! - A leader changes one voter, once a confirmed majority has the previous roster (rule E2).
 //! - A member adopts any later roster, and after a wipe any roster, because stale members may still have it.
+//! - The configured list names the voters of the last roster that has reached a majority.
 
 use std::collections::HashSet;
 use std::vec::Vec;
@@ -24,6 +25,10 @@ enum Rule {
     FoundersSurviveDamage,
     /// A confirmation remains valid after a forced roster.
     AcrossGenerations,
+    /// The attendance of a roster's voters confirms it, whatever the list is.
+    OutdatedList,
+    /// The attendance of the listed voters confirms a roster, although one of them has another.
+    DividedAttendance,
 }
 
 /// Members are interchangeable, so each carries its own seats, and a world keeps them sorted.
@@ -42,6 +47,8 @@ struct World {
     members: Vec<Member>,
     /// The generation of each roster.
     generations: Vec<u8>,
+    /// The roster whose voters all members are configured with.
+    listed: u8,
     wipes_left: u8,
 }
 
@@ -99,6 +106,16 @@ impl World {
         }
     }
 
+    /// Returns whether the voters of a roster are the listed ones, and none of them has another roster.
+    fn is_attended(&self, roster: u8, rule: Rule) -> bool {
+        let votes = |member: &Member, roster: u8| member.votes_in >> roster & 1 == 1;
+        let is_listed = self.members.iter().all(|member| votes(member, roster) == votes(member, self.listed));
+
+        let mut voters = self.members.iter().filter(|member| votes(member, roster));
+        let agree = voters.all(|member| member.roster.is_none_or(|theirs| theirs == roster));
+        (is_listed || rule == Rule::OutdatedList) && (agree || rule == Rule::DividedAttendance)
+    }
+
     fn may_follow(&self, member: Member, roster: u8, rule: Rule) -> bool {
         let (holders, voters) = self.tally(roster);
         let generation = |roster: u8| self.generations[usize::from(roster)];
@@ -108,6 +125,7 @@ impl World {
                 true
             }
             _ if rule == Rule::NoConfirmation || member.founder_of >> roster & 1 == 1 => true,
+            _ if self.is_attended(roster, rule) => true,
             _ => is_confirmed_by(holders, voters) || rule == Rule::Half && holders * 2 == voters,
         }
     }
@@ -143,8 +161,12 @@ impl World {
 }
 
 fn find_two_leaders(members: usize, rosters_max: u8, wipes: u8, rule: Rule) -> Option<World> {
-    let start =
-        World { members: vec![Member::default(); members], generations: Vec::new(), wipes_left: wipes };
+    let start = World {
+        members: vec![Member::default(); members],
+        generations: Vec::new(),
+        listed: 0,
+        wipes_left: wipes,
+    };
     let mut seen = HashSet::new();
     let mut open = vec![start];
 
@@ -154,6 +176,9 @@ fn find_two_leaders(members: usize, rosters_max: u8, wipes: u8, rule: Rule) -> O
         }
         for mut next in world.successors(rosters_max, rule) {
             next.members.sort_unstable();
+            next.listed = (next.listed..next.rosters())
+                .rfind(|roster| next.has_majority(*roster))
+                .unwrap_or(next.listed);
             if seen.insert(next.clone()) {
                 open.push(next);
             }
@@ -179,6 +204,8 @@ fn weaker_rules_allow_a_second_leader() {
         Rule::FoundersSurviveWipes,
         Rule::FoundersSurviveDamage,
         Rule::AcrossGenerations,
+        Rule::OutdatedList,
+        Rule::DividedAttendance,
     ] {
         assert!(find_two_leaders(3, 4, 2, rule).is_some(), "{rule:?}");
     }

@@ -1,0 +1,542 @@
+//! The operator's mistakes and remedies, and the workers' load meanwhile.
+
+use core::fmt;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use bruit::internal::health;
+use bruit_core::admin::{AdminOp, AdminRequest};
+use bruit_core::registers::{Recovery, RegisterState};
+use bruit_core::{Command, Node, Readiness, Write};
+use bruit_sim::{Index, Partition, Random};
+
+use super::hosts::{CANDIDATES, CLUSTER, Directory, Hosts, List, MEMBERS, Setup, id, voters_of};
+use super::ledger::{LOCK, SharedLedger, violation};
+use crate::support::{Checked, millis, secs};
+
+const WORKERS: core::ops::Range<u32> = CANDIDATES..MEMBERS;
+const TICK: Duration = millis(250);
+const LEAVE_TIMEOUT: Duration = secs(1);
+/// Covers the fallback for the first roster, an election, and the wait for unknown locks.
+const PATIENCE: Duration = secs(150);
+/// Around each limit of the rules: a lease, the delay of the first roster, and five leases.
+const PAUSES: [Duration; 8] =
+    [millis(250), secs(2), secs(4), secs(7), secs(11), secs(16), secs(30), secs(70)];
+const WRONG_CLUSTER: &str = "order";
+
+/// A rule of the checklist in `docs/guarantees.md` that the operator has broken.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Breach {
+    DirectoryFromBeforeAChange,
+    OutdatedList,
+}
+
+/// The directory with which a voter starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mistake {
+    None,
+    Wipe,
+    Restore,
+    /// The volume is not mounted, so the directory is empty until the next start.
+    Unmount,
+    /// Like `Unmount`, but there is no directory at all.
+    NoDirectory,
+    WrongCluster,
+}
+
+/// A directory that is not in use, with the number of the roster changes before it was set aside.
+type Kept = (Directory, u32);
+
+pub(super) struct Operator {
+    hosts: Hosts,
+    ledger: SharedLedger,
+    random: Random,
+    is_verbose: bool,
+    /// Whether this run may break the checklist.
+    is_careless: bool,
+    pub(super) breach: Option<Breach>,
+    voters: List,
+    /// The list with which hosts start.
+    list: List,
+    changes: u32,
+    backups: BTreeMap<u32, Vec<Kept>>,
+    unmounted: BTreeMap<u32, Kept>,
+    origins: BTreeSet<u64>,
+    /// The members that have been able to reach the voters ever since one of those has last started.
+    witnesses: BTreeSet<u32>,
+    is_partitioned: bool,
+    has_moved_voter: bool,
+}
+
+impl Operator {
+    pub(super) fn new(seed: u64, is_verbose: bool) -> Self {
+        let mut random = Random::new(seed, 0, 0);
+        let voters: List = (0..[1, 2, 3, 3, 3, 3][random.position(6)]).collect();
+        let lease_term = random.chance(500_000).then_some(secs(1));
+        let is_careless = random.chance(150_000);
+
+        let ledger = SharedLedger::default();
+        let mut hosts = Hosts::new(seed, &voters, lease_term);
+        hosts.sim.check(ledger.clone());
+        Self {
+            hosts,
+            ledger,
+            random,
+            is_verbose,
+            is_careless,
+            breach: None,
+            list: voters.clone(),
+            voters,
+            changes: 0,
+            backups: BTreeMap::new(),
+            unmounted: BTreeMap::new(),
+            origins: BTreeSet::new(),
+            witnesses: BTreeSet::new(),
+            is_partitioned: false,
+            has_moved_voter: false,
+        }
+    }
+
+    pub(super) fn events(&self) -> BTreeSet<&'static str> {
+        self.ledger.get().events.clone()
+    }
+
+    pub(super) fn run(&mut self) -> Checked {
+        self.settle()?;
+        self.back_up();
+
+        for _ in 0..3 {
+            if self.random.chance(300_000) {
+                self.change_voters()?;
+            }
+            for _ in 0..=self.random.below(3) {
+                self.disturb()?;
+            }
+            self.settle()?;
+            self.back_up();
+        }
+        Ok(())
+    }
+
+    fn log(&self, text: fmt::Arguments<'_>) {
+        if self.is_verbose {
+            println!("{} {text}", self.hosts.sim.now());
+        }
+    }
+
+    fn count(&self, event: &'static str) {
+        self.log(format_args!("{event}"));
+        self.ledger.get().events.insert(event);
+    }
+
+    fn fail(&self, text: String) -> Checked {
+        Err(violation(self.hosts.sim.now(), text))
+    }
+}
+
+/// The load.
+impl Operator {
+    fn work_for(&mut self, duration: Duration) -> Checked {
+        self.work_until(duration, |_| false).map(drop)
+    }
+
+    fn work_until(
+        &mut self,
+        limit: Duration,
+        is_done: impl Fn(&Self) -> bool,
+    ) -> Result<bool, bruit_sim::Violation> {
+        let end = self.hosts.sim.now() + limit;
+        while self.hosts.sim.now() < end && !is_done(self) {
+            WORKERS.into_iter().try_for_each(|worker| self.work(worker))?;
+            self.hosts.sim.run_for(TICK)?;
+            self.watch_foundings()?;
+        }
+        Ok(is_done(self))
+    }
+
+    /// Contends for the lock, which a holder keeps for half a minute on average, and uses the worker's register.
+    fn work(&mut self, worker: u32) -> Checked {
+        let Some(node) = self.hosts.node(worker) else { return Ok(()) };
+        let has_roster = node.quorum().roster().is_some();
+        if node.locks().state(LOCK).is_none() || self.random.chance(8_000) {
+            self.hosts.command(worker, Command::Unlock(LOCK.into()))?;
+            self.hosts.command(worker, Command::Lock(LOCK.into()))?;
+        }
+
+        if has_roster && self.random.chance(300_000) {
+            let request = self.ledger.get().counters.entry(worker).or_default().next_request(worker);
+            request.map_or(Ok(()), |request| self.hosts.command(worker, Command::Register(request)))?;
+        }
+        if self.hosts.node(worker).is_some_and(|node| node.registers().pending() == 0) {
+            self.ledger.get().counters.entry(worker).or_default().abandon_if_pending();
+        }
+        Ok(())
+    }
+
+    /// Checks that voters found the cluster again only if nobody that they could reach remembers it.
+    fn watch_foundings(&mut self) -> Checked {
+        let origin = |node: &Node| node.quorum().roster().map(|_| node.quorum().generation().origin());
+        let nodes = self.hosts.nodes().filter(|(_, node)| node.config().cluster == CLUSTER);
+        let new = nodes.filter_map(|(_, node)| origin(node)).find(|origin| !self.origins.contains(origin));
+        let Some(new) = new else { return Ok(()) };
+
+        self.origins.insert(new);
+        if self.origins.len() == 1 {
+            return Ok(());
+        }
+
+        let remembers = |host: &&u32| {
+            let stored = self.hosts.directory(**host).open(**host, CLUSTER).expect("the directory is intact");
+            let is_verified = self.hosts.node(**host).is_some_and(|node| !node.quorum().is_unverified());
+            origin(&stored).is_some_and(|origin| origin != new) && (is_verified || self.voters.contains(host))
+        };
+        if let Some(host) = self.voters.iter().chain(&self.witnesses).find(remembers) {
+            return self
+                .fail(format!("the cluster was founded again, although {} remembers it", Index(*host)));
+        }
+
+        self.count("founded again");
+        let mut ledger = self.ledger.get();
+        ledger.is_forgotten = true;
+        ledger.keys.clear();
+        Ok(())
+    }
+}
+
+/// The mistakes.
+impl Operator {
+    fn pause(&mut self) -> Checked {
+        let pause = PAUSES[self.random.position(PAUSES.len())];
+        self.work_for(pause)
+    }
+
+    fn some_of(&mut self, hosts: impl IntoIterator<Item = u32>, ppm: u32) -> Vec<u32> {
+        let mut chosen: Vec<u32> = hosts.into_iter().filter(|_| self.random.chance(ppm)).collect();
+        self.random.shuffle(&mut chosen);
+        chosen
+    }
+
+    fn back_up(&mut self) {
+        for host in 0..CANDIDATES {
+            let directory = self.hosts.directory(host);
+            if directory.table_version(host).is_some() {
+                self.backups.entry(host).or_default().push((directory, self.changes));
+            }
+        }
+    }
+
+    /// Stops some members, and starts most of them again, usually with the same mistake.
+    fn disturb(&mut self) -> Checked {
+        if self.random.chance(400_000) {
+            self.partition()?;
+        }
+
+        let share = [400_000, 700_000, 1_000_000][self.random.position(3)];
+        let mut stopped = self.some_of(self.voters.clone(), share);
+        let bystanders = (0..MEMBERS).filter(|host| !self.voters.contains(host)).collect::<Vec<_>>();
+        let bystander_share = if self.random.chance(150_000) { 1_000_000 } else { 100_000 };
+        stopped.extend(self.some_of(bystanders, bystander_share));
+        self.stop(&stopped)?;
+
+        // A backup of a stopped voter contains its saved votes.
+        if self.random.chance(300_000) && !self.ledger.get().is_forgotten {
+            self.back_up();
+        }
+        self.pause()?;
+
+        let usual = self.mistake();
+        let are_staggered = self.random.chance(300_000);
+        for host in self.some_of(stopped, 850_000) {
+            let mistake = if self.random.chance(700_000) { usual } else { self.mistake() };
+            self.start(host, if self.voters.contains(&host) { mistake } else { Mistake::None })?;
+            if are_staggered {
+                self.pause()?;
+            }
+        }
+        self.pause()
+    }
+
+    fn mistake(&mut self) -> Mistake {
+        use Mistake::{NoDirectory, None, Restore, Unmount, Wipe, WrongCluster};
+        let choices =
+            [None, None, Wipe, Wipe, Wipe, Restore, Restore, Unmount, Unmount, NoDirectory, WrongCluster];
+        choices[self.random.position(choices.len())]
+    }
+
+    fn partition(&mut self) -> Checked {
+        let side = self.some_of(0..MEMBERS, 400_000);
+        self.log(format_args!("partition of {side:?}"));
+        let (one, other) = (0..MEMBERS).map(Index).partition(|index| side.contains(&index.0));
+
+        self.hosts.sim.heal_all()?;
+        self.hosts.sim.partition(&Partition::Split { groups: vec![one, other] })?;
+        self.is_partitioned = true;
+        self.witnesses.clear();
+        Ok(())
+    }
+
+    fn stop(&mut self, hosts: &[u32]) -> Checked {
+        let leaving = self.some_of(hosts.iter().copied(), 700_000);
+        self.log(format_args!("stop of {hosts:?}, graceful for {leaving:?}"));
+        for host in &leaving {
+            self.hosts.command(*host, Command::Leave { within: LEAVE_TIMEOUT })?;
+        }
+
+        for host in hosts.iter().filter(|host| !leaving.contains(host)) {
+            self.hosts.crash(*host)?;
+        }
+        self.witnesses.retain(|witness| !hosts.contains(witness));
+        self.hosts.sim.run_for(LEAVE_TIMEOUT + TICK)?;
+
+        for host in hosts {
+            self.hosts.crash(*host)?;
+            self.ledger.get().counters.entry(*host).and_modify(super::ledger::Counter::abandon);
+        }
+        Ok(())
+    }
+
+    fn start(&mut self, host: u32, mistake: Mistake) -> Checked {
+        self.log(format_args!("start of {host} with {mistake:?}"));
+        let has_volume_returned = self.unmounted.contains_key(&host);
+        let own = self.unmounted.remove(&host).unwrap_or_else(|| (self.hosts.directory(host), self.changes));
+        let mut setup = Setup { cluster: CLUSTER, ..self.hosts.setup(host) };
+
+        setup.directory = match mistake {
+            Mistake::None => Some(self.take_back(own)),
+            Mistake::Wipe => Some(Directory::default()),
+            Mistake::Restore => Some(match self.backup_of(host) {
+                Some(backup) => self.take_back(backup).marked_as_copy(),
+                None => self.take_back(own),
+            }),
+            Mistake::Unmount | Mistake::NoDirectory => {
+                self.unmounted.insert(host, own);
+                (mistake == Mistake::Unmount).then(Directory::default)
+            }
+            Mistake::WrongCluster if own.0.has_roster() => {
+                assert!(own.0.open(host, WRONG_CLUSTER).is_err(), "another cluster's directory is refused");
+                self.unmounted.extend(has_volume_returned.then_some((host, own)));
+                return Ok(());
+            }
+            Mistake::WrongCluster => {
+                setup.cluster = WRONG_CLUSTER;
+                Some(Directory::default())
+            }
+        };
+
+        if mistake != Mistake::None || has_volume_returned || self.random.chance(200_000) {
+            self.hosts.forget_exit(host);
+        }
+        if mistake == Mistake::Wipe && self.random.chance(200_000) {
+            self.log(format_args!("new address for {host}"));
+            self.hosts.sim.move_to_new_address(Index(host))?;
+            self.has_moved_voter = true;
+        }
+
+        self.hosts.start(host, setup, &self.list)?;
+        self.note_start(host);
+        Ok(())
+    }
+
+    fn backup_of(&mut self, host: u32) -> Option<Kept> {
+        let backups = self.backups.get(&host)?.iter();
+        let allowed: Vec<_> =
+            backups.filter(|(_, changes)| self.is_careless || *changes == self.changes).collect();
+        (!allowed.is_empty()).then(|| allowed[self.random.position(allowed.len())].clone())
+    }
+
+    fn take_back(&mut self, (directory, changes): Kept) -> Directory {
+        if changes != self.changes {
+            self.breach.get_or_insert(Breach::DirectoryFromBeforeAChange);
+        }
+        directory
+    }
+
+    /// Records what the start of a member excuses.
+    fn note_start(&mut self, host: u32) {
+        if !self.voters.contains(&host) {
+            return;
+        }
+        if self.list != self.voters && !self.hosts.directory(host).has_roster() {
+            self.breach.get_or_insert(Breach::OutdatedList);
+        }
+
+        let is_reachable = !self.is_partitioned && !self.has_moved_voter;
+        self.witnesses = self.hosts.nodes().map(|(host, _)| host).filter(|_| is_reachable).collect();
+
+        let latest = self.voters.iter().map(|voter| self.table_version(*voter)).max().flatten();
+        for counter in self.ledger.get().counters.values_mut() {
+            counter.is_destroyed |= latest < counter.acknowledged.map(|(_, version)| version);
+        }
+    }
+
+    /// Returns the version of a voter's registers. Without a disk, they are only in its memory.
+    fn table_version(&self, voter: u32) -> Option<bruit_core::Version> {
+        let own_copy =
+            |node: &Node| node.registers().replicas().iter().find(|copy| copy.id == id(voter))?.version;
+        self.hosts.directory(voter).table_version(voter).max(self.hosts.node(voter).and_then(own_copy))
+    }
+
+    /// Adds or removes a voter, sometimes while another member is isolated, which then keeps the former roster.
+    fn change_voters(&mut self) -> Checked {
+        let changed = u32::try_from(self.random.position(CANDIDATES as usize)).expect("a small number");
+        let next: List = self.voters.symmetric_difference(&[changed].into()).copied().collect();
+        if next.is_empty() {
+            return Ok(());
+        }
+
+        if self.random.chance(500_000) {
+            self.hosts.sim.partition(&Partition::Isolate { nodes: vec![Index(MEMBERS - 1)] })?;
+            self.is_partitioned = true;
+        }
+        self.log(format_args!("change of the voters to {next:?}"));
+        let op = if next.contains(&changed) { AdminOp::AddVoter } else { AdminOp::RemoveVoter };
+        let request = AdminRequest::new(op(id(changed))).within(PATIENCE);
+        self.hosts.command(CANDIDATES, Command::Administer(request))?;
+
+        let is_done = |this: &Self| {
+            let has_next = |voter: &u32| this.hosts.node(*voter).is_some_and(|node| voters_of(node) == next);
+            next.iter().all(|voter| has_next(voter) && this.table_version(*voter).is_some())
+        };
+        if !self.work_until(PATIENCE, is_done)? {
+            return self.fail(format!("the voters have not changed to {next:?}"));
+        }
+        self.work_for(secs(10))?;
+
+        if !self.is_careless {
+            self.list.clone_from(&next);
+        }
+        self.voters = next;
+        self.changes += 1;
+        self.count("changed the voters");
+        Ok(())
+    }
+}
+
+/// The repair.
+impl Operator {
+    /// Ends all faults, follows the advice of health, and checks that the cluster then serves all of its data.
+    fn settle(&mut self) -> Checked {
+        self.log(format_args!("repair"));
+        self.hosts.sim.heal_all()?;
+        self.is_partitioned = false;
+
+        let is_misconfigured =
+            |host: &u32| self.unmounted.contains_key(host) || self.hosts.setup(*host).cluster != CLUSTER;
+        self.stop(&(0..MEMBERS).filter(is_misconfigured).collect::<Vec<_>>())?;
+        for host in 0..MEMBERS {
+            if self.hosts.node(host).is_none() {
+                self.start(host, Mistake::None)?;
+            }
+        }
+        self.hosts.resolve_seeds()?;
+
+        // An outdated list and lost registers each need one remedy.
+        for _ in 0..3 {
+            if self.await_service()? {
+                self.has_moved_voter = false;
+                return self.check_kv_store();
+            }
+            self.follow_advice()?;
+        }
+        self.fail(format!("no service after the remedies: {}", self.describe()))
+    }
+
+    /// Returns true once the lock has moved, and each worker has used its register twice.
+    fn await_service(&mut self) -> Result<bool, bruit_sim::Violation> {
+        let progress = |this: &Self| {
+            let mut ledger = this.ledger.get();
+            let successes =
+                WORKERS.map(|worker| ledger.counters.entry(worker).or_default().successes).collect();
+            (ledger.grants, successes)
+        };
+        let (grants, successes): (u64, Vec<u64>) = progress(self);
+        WORKERS
+            .into_iter()
+            .try_for_each(|worker| self.hosts.command(worker, Command::Unlock(LOCK.into())))?;
+
+        let serves = |this: &Self| {
+            let (grants_now, successes_now) = progress(this);
+            let is_ready =
+                |(host, node): (u32, &Node)| node.readiness(this.hosts.now_of(host)) == Readiness::Ready;
+            grants_now > grants
+                && successes_now.iter().zip(&successes).all(|(now, before)| *now > before + 2)
+                && this.hosts.nodes().all(is_ready)
+        };
+        self.work_until(PATIENCE, |this| serves(this) || this.needs_register_recovery())?;
+        Ok(serves(self))
+    }
+
+    fn needs_register_recovery(&self) -> bool {
+        self.hosts.nodes().any(|(host, node)| {
+            let leads = node.election().token(self.hosts.now_of(host)).is_some();
+            leads && matches!(node.registers().state(), Some(RegisterState::NeedsRecovery(_)))
+        })
+    }
+
+    fn follow_advice(&mut self) -> Checked {
+        let names_the_list = |(host, node): (u32, &Node)| {
+            health::unconfirmed_warning(node, self.hosts.now_of(host))
+                .is_some_and(|text| text.contains("BRUIT_VOTERS"))
+        };
+
+        if self.needs_register_recovery() {
+            self.recover_registers()
+        } else if self.hosts.nodes().any(names_the_list) {
+            self.count("remedy: corrected the list");
+            self.list.clone_from(&self.voters);
+            let voters = Vec::from_iter(self.voters.clone());
+            self.stop(&voters)?;
+            voters.into_iter().try_for_each(|voter| self.start(voter, Mistake::None))
+        } else {
+            self.fail(format!("no service, and no remedy: {}", self.describe()))
+        }
+    }
+
+    fn recover_registers(&mut self) -> Checked {
+        self.count("remedy: recovered the registers");
+        let latest = self.voters.iter().filter_map(|voter| Some((self.table_version(*voter)?, *voter))).max();
+        let source = latest.map_or(Recovery::Empty, |(_, voter)| Recovery::From(id(voter)));
+
+        // The operator accepts that a recovery can lose writes. No backup from before it is used again.
+        for counter in self.ledger.get().counters.values_mut() {
+            counter.acknowledged = None;
+        }
+        self.changes += 1;
+
+        let request = AdminRequest::new(AdminOp::RecoverRegisters(source)).within(PATIENCE);
+        self.hosts.command(CANDIDATES, Command::Administer(request))?;
+        self.work_until(PATIENCE, |this| !this.needs_register_recovery()).map(drop)
+    }
+
+    /// Checks that all members have the earlier keys, and a new one.
+    fn check_kv_store(&mut self) -> Checked {
+        let key = format!("written at {}", self.hosts.sim.now());
+        self.hosts.command(CANDIDATES, Command::Kv(vec![Write::put(key.clone(), "value")]))?;
+        self.ledger.get().keys.push(key);
+
+        let missing = |this: &Self| {
+            let is_missing = |key: &&String| this.hosts.nodes().any(|(_, node)| node.kv().get(key).is_none());
+            this.ledger.get().keys.iter().find(is_missing).cloned()
+        };
+        self.work_until(PATIENCE, |this| missing(this).is_none())?;
+        if let Some(key) = missing(self) {
+            return self.fail(format!("the KV key {key:?} is lost"));
+        }
+
+        // KV writes are stored within a second.
+        self.ledger.get().is_forgotten = false;
+        self.work_for(secs(2))
+    }
+
+    fn describe(&self) -> String {
+        let describe = |(host, node): (u32, &Node)| {
+            let readiness = node.readiness(self.hosts.now_of(host));
+            let (origin, voters) = (node.quorum().generation(), voters_of(node));
+            format!(
+                "\n  {host}: {readiness:?}, voters {voters:?} of {origin:?}, {:?}",
+                node.registers().state()
+            )
+        };
+        self.hosts.nodes().map(describe).collect()
+    }
+}
