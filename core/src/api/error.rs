@@ -504,6 +504,8 @@ pub enum Field {
     Replicas,
     /// The administrative requests in flight.
     AdminRequests,
+    /// The voters of a first roster with leases.
+    NamedVoters,
 }
 
 impl fmt::Display for Field {
@@ -535,6 +537,7 @@ impl fmt::Display for Field {
             Self::RegisterRequests => "register requests in flight",
             Self::AdminRequests => "administrative requests in flight",
             Self::Replicas => "voters of a cluster with registers",
+            Self::NamedVoters => "voters of a new cluster",
             Self::QueryMembers => "members named in the query",
             Self::DirectQuery => "name and payload of a query to named members",
         })

@@ -14,6 +14,7 @@ use crate::support::{Checked, link};
 /// The members that can be voters come first. The others are workers.
 pub(super) const CANDIDATES: u32 = 4;
 pub(super) const MEMBERS: u32 = CANDIDATES + 2;
+pub(super) const DISKLESS_WORKER: u32 = MEMBERS - 1;
 pub(super) const CLUSTER: &str = "orders";
 
 pub(super) type List = BTreeSet<u32>;
@@ -45,7 +46,8 @@ impl Directory {
     /// Creates a node that only decodes the slots.
     pub(super) fn open(&self, host: u32, cluster: &'static str) -> Result<Node, ConfigError> {
         let boot = Boot::new(id(host), "reader", ([127, 0, 0, 1], 7).into(), 1, [0; 32]);
-        Setup { directory: Some(self.clone()), cluster, lease_term: None }.node(&boot)
+        Setup { directory: Some(self.clone()), votes_only_with_disk: true, cluster, lease_term: None }
+            .node(&boot)
     }
 
     /// Returns the version of its copy of the registers.
@@ -57,8 +59,9 @@ impl Directory {
 /// What a process starts with.
 #[derive(Clone, Debug)]
 pub(super) struct Setup {
-    /// Without a directory, the member votes as with `BRUIT_PERSISTENT_VOTERS=0`.
     pub(super) directory: Option<Directory>,
+    /// The value of `BRUIT_PERSISTENT_VOTERS`.
+    pub(super) votes_only_with_disk: bool,
     pub(super) cluster: &'static str,
     pub(super) lease_term: Option<Duration>,
 }
@@ -67,6 +70,7 @@ impl Setup {
     fn node(&self, simulated: &Boot) -> Result<Node, ConfigError> {
         let mut boot =
             Boot::new(simulated.id, simulated.name.clone(), simulated.addr, simulated.epoch, simulated.seed);
+        boot.votes_only_with_disk = self.votes_only_with_disk;
         if let Some(directory) = &self.directory {
             boot.restore(|slot| directory.0.get(&slot).cloned());
         }
@@ -91,8 +95,16 @@ pub(super) struct Hosts {
 impl Hosts {
     /// Starts a new cluster.
     pub(super) fn new(seed: u64, voters: &List, lease_term: Option<Duration>) -> Self {
-        let setup = Setup { directory: Some(Directory::default()), cluster: CLUSTER, lease_term };
-        let setups = Arc::new(Mutex::new(vec![setup; MEMBERS as usize]));
+        let setup = Setup {
+            directory: Some(Directory::default()),
+            votes_only_with_disk: true,
+            cluster: CLUSTER,
+            lease_term,
+        };
+        let mut setups = vec![setup; MEMBERS as usize];
+        setups[DISKLESS_WORKER as usize].directory = None;
+
+        let setups = Arc::new(Mutex::new(setups));
         let shared = Arc::clone(&setups);
         let sim = Sim::new(seed, move |boot: Boot| {
             let host = usize::try_from(boot.id.0 - 1).expect("there are few hosts");

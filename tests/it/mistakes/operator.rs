@@ -10,7 +10,9 @@ use bruit_core::registers::{Recovery, RegisterState};
 use bruit_core::{Command, Node, Readiness, Write};
 use bruit_sim::{Index, Partition, Random};
 
-use super::hosts::{CANDIDATES, CLUSTER, Directory, Hosts, List, MEMBERS, Setup, id, voters_of};
+use super::hosts::{
+    CANDIDATES, CLUSTER, DISKLESS_WORKER, Directory, Hosts, List, MEMBERS, Setup, id, voters_of,
+};
 use super::ledger::{LOCK, SharedLedger, violation};
 use crate::support::{Checked, millis, secs};
 
@@ -302,6 +304,7 @@ impl Operator {
         let mut setup = Setup { cluster: CLUSTER, ..self.hosts.setup(host) };
 
         setup.directory = match mistake {
+            Mistake::None if host == DISKLESS_WORKER => None,
             Mistake::None => Some(self.take_back(own)),
             Mistake::Wipe => Some(Directory::default()),
             Mistake::Restore => Some(match self.backup_of(host) {
@@ -310,6 +313,7 @@ impl Operator {
             }),
             Mistake::Unmount | Mistake::NoDirectory => {
                 self.unmounted.insert(host, own);
+                setup.votes_only_with_disk = self.random.chance(300_000);
                 (mistake == Mistake::Unmount).then(Directory::default)
             }
             Mistake::WrongCluster if own.0.has_roster() => {

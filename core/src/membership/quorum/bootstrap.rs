@@ -14,16 +14,19 @@ use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
 use crate::api::config::{Config, ElectionMode};
-use crate::api::error::Rejected;
+use crate::api::error::{Field, Rejected};
 use crate::api::status::{StartupWait, WaitReason};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::membership::swim::Peers;
 use crate::transport::context::Ctx;
-use crate::wire::Capability;
+use crate::wire::{Capability, Founders};
 
 /// How many probe intervals the creation and announcement of a roster may take.
 const ANNOUNCEMENT_PROBE_INTERVALS: u32 = 9;
+
+/// The author of a first roster and the founders that it lists must be a majority (rule E33).
+const FOUNDED_VOTERS_MAX: usize = 2 * (Founders::MAX + 1) - 1;
 
 /// Returns how long a voter waits for the voter ahead of it to create the first roster. The wait has a
 /// minimum, because a short `quorum.timeout` may leave too little time to create and announce a roster.
@@ -130,13 +133,17 @@ pub(super) struct Bootstrap {
 }
 
 impl Quorum {
-    pub(crate) fn name_voters(&mut self, voters: &Voters) -> Result<Answer, Rejected> {
+    pub(crate) fn name_voters(&mut self, voters: &Voters, config: &Config) -> Result<Answer, Rejected> {
         let roster = voters.roster();
         let roster = roster.with_change(RosterChange::Replace(roster.clone()), self.rosters.local.me)?;
 
-        self.rosters.name_voters(&roster);
-
         let is_needed = !roster.nodes.is_empty() && !self.has_roster();
+        let len = roster.nodes.len();
+        if is_needed && config.election.mode == ElectionMode::Lease && len > FOUNDED_VOTERS_MAX {
+            return Err(Rejected::TooMany { what: Field::NamedVoters, len, max: FOUNDED_VOTERS_MAX });
+        }
+
+        self.rosters.name_voters(&roster);
         self.bootstrap = is_needed.then(|| Bootstrap {
             ids: voters.ids(),
             roster,

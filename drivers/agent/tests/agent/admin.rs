@@ -46,6 +46,7 @@ fn member_without_a_state_directory_neither_starts_as_a_voter_nor_becomes_one() 
         bruit::Bruit::builder("d", config).voters(["a", "b", "c"]).start("127.0.0.1:0").expect("it starts");
     worker.join([&a.addr]).expect("the join starts");
 
+    crate::support::wait_until("a write", || worker.registers().put("key", "value").ok());
     let error = String::from_utf8(a.cli(&["roster", "add", "d"]).stderr).expect("text");
     assert!(error.contains("d has no state directory"), "{error}");
 }

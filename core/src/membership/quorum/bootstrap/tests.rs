@@ -128,6 +128,13 @@ fn delay_of_the_first_roster_counts_from_the_start_of_the_last_voter() {
 }
 
 #[test]
+fn list_that_no_author_could_confirm_is_refused() {
+    let mut lan = cluster(&[&Vec::from_iter(1..=19)]);
+    let rejected = lan.refused(1, Command::NameVoters(named_voters(&Vec::from_iter(1..=20))));
+    assert!(format!("{rejected}").contains("19"), "{rejected}");
+}
+
+#[test]
 fn minority_does_not_create_roster() {
     let mut lan = cluster(&[&[1, 3, 4]]);
     add_stale_member(&mut lan, 2);
