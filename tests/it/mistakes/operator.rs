@@ -473,7 +473,8 @@ impl Operator {
     fn needs_register_recovery(&self) -> bool {
         self.hosts.nodes().any(|(host, node)| {
             let leads = node.election().token(self.hosts.now_of(host)).is_some();
-            leads && matches!(node.registers().state(), Some(RegisterState::NeedsRecovery(_)))
+            let is_lost = matches!(node.registers().state(), Some(RegisterState::NeedsRecovery(_)));
+            leads && (is_lost || !node.registers().histories().is_empty())
         })
     }
 
