@@ -56,7 +56,9 @@ impl Counter {
 
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    token: u64,
+    /// The latest token of each lock.
+    tokens: BTreeMap<String, u64>,
+    /// How often [`LOCK`] was granted.
     pub(super) grants: u64,
     pub(super) counters: BTreeMap<u32, Counter>,
     /// The KV keys that all members have stored.
@@ -68,18 +70,24 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    fn on_grant(&mut self, holder: Index, token: u64, cluster: &Cluster<Node>) -> Result<(), String> {
+    fn on_grant(
+        &mut self,
+        name: &str,
+        holder: Index,
+        token: u64,
+        cluster: &Cluster<Node>,
+    ) -> Result<(), String> {
         let holds =
-            |(index, node): &(Index, &Node)| node.locks().token(LOCK, cluster.local_now(*index)).is_some();
+            |(index, node): &(Index, &Node)| node.locks().token(name, cluster.local_now(*index)).is_some();
         if let Some((other, _)) = cluster.nodes().filter(holds).find(|(index, _)| *index != holder) {
-            return Err(format!("two holders: {holder} and {other}"));
-        }
-        if token < self.token {
-            return Err(format!("a token has fallen from {} to {token}", self.token));
+            return Err(format!("two holders of {name}: {holder} and {other}"));
         }
 
-        self.grants += u64::from(token > self.token);
-        self.token = token;
+        let previous = self.tokens.insert(name.to_owned(), token).unwrap_or(0);
+        if token < previous {
+            return Err(format!("the token of {name} has fallen from {previous} to {token}"));
+        }
+        self.grants += u64::from(name == LOCK && token > previous);
         Ok(())
     }
 
@@ -132,9 +140,10 @@ impl SharedLedger {
 impl Check<Cluster<Node>> for SharedLedger {
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Node>) -> Checked {
         let verdict = match *happening {
-            Happening::Notice { node, notice: Notice::Lock { state: LockState::Held { token, .. }, .. } } => {
-                self.get().on_grant(node, *token, cluster)
-            }
+            Happening::Notice {
+                node,
+                notice: Notice::Lock { name, state: LockState::Held { token, .. } },
+            } => self.get().on_grant(name, node, *token, cluster),
             Happening::Notice { node, notice: Notice::Register { result, .. } } => {
                 self.get().on_result(node.0, result)
             }

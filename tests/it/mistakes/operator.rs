@@ -1,13 +1,13 @@
-//! The operator's mistakes and remedies, and the workers' load meanwhile.
+//! The operator's mistakes, and the workers' load meanwhile.
+
+mod repair;
 
 use core::fmt;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use bruit::internal::health;
 use bruit_core::admin::{AdminOp, AdminRequest};
-use bruit_core::registers::{Recovery, RegisterState};
-use bruit_core::{Command, Node, Readiness, Write};
+use bruit_core::{Command, Node};
 use bruit_sim::{Index, Partition, Random};
 
 use super::hosts::{
@@ -18,6 +18,10 @@ use crate::support::{Checked, millis, secs};
 
 const WORKERS: core::ops::Range<u32> = CANDIDATES..MEMBERS;
 const TICK: Duration = millis(250);
+/// The workers contend for a new lock this often, because saved votes that are outdated omit only new locks.
+const ROUND: Duration = secs(3);
+/// How many rounds a holder keeps such a lock.
+const ROUNDS_HELD: u64 = 6;
 const LEAVE_TIMEOUT: Duration = secs(1);
 /// Covers the fallback for the first roster, an election, and the wait for unknown locks.
 const PATIENCE: Duration = secs(150);
@@ -111,6 +115,12 @@ impl Operator {
             if self.random.chance(300_000) {
                 self.change_voters()?;
             }
+            if self.voters.len() == 3 && self.random.chance(300_000) {
+                self.restart_twice()?;
+            }
+            if self.random.chance(100_000) {
+                self.recreate()?;
+            }
             for _ in 0..=self.random.below(3) {
                 self.disturb()?;
             }
@@ -163,6 +173,13 @@ impl Operator {
         if node.locks().state(LOCK).is_none() || self.random.chance(8_000) {
             self.hosts.command(worker, Command::Unlock(LOCK.into()))?;
             self.hosts.command(worker, Command::Lock(LOCK.into()))?;
+        }
+
+        let round = self.hosts.sim.now().as_nanos() / 1_000_000_000 / ROUND.as_secs() + ROUNDS_HELD;
+        if self.hosts.node(worker).is_some_and(|node| node.locks().state(&format!("round-{round}")).is_none())
+        {
+            self.hosts.command(worker, Command::Lock(format!("round-{round}")))?;
+            self.hosts.command(worker, Command::Unlock(format!("round-{}", round - ROUNDS_HELD)))?;
         }
 
         if has_roster && self.random.chance(300_000) {
@@ -230,7 +247,8 @@ impl Operator {
     /// Stops some members, and starts most of them again, usually with the same mistake.
     fn disturb(&mut self) -> Checked {
         if self.random.chance(400_000) {
-            self.partition()?;
+            let side = self.some_of(0..MEMBERS, 400_000);
+            self.partition(&side)?;
         }
 
         let share = [400_000, 700_000, 1_000_000][self.random.position(3)];
@@ -258,6 +276,41 @@ impl Operator {
         self.pause()
     }
 
+    /// Restarts one of three voters with a mistake, and soon again to correct it. Meanwhile, each of the other two is
+    /// isolated in turn, together with a worker.
+    fn restart_twice(&mut self) -> Checked {
+        let voters = self.some_of(self.voters.clone(), 1_000_000);
+        let mistake = self.mistake();
+
+        for (mistake, side) in
+            [(mistake, [voters[1], CANDIDATES]), (Mistake::None, [voters[2], DISKLESS_WORKER])]
+        {
+            self.stop(&voters[..1])?;
+            if mistake == Mistake::None {
+                self.partition(&side)?;
+            }
+            self.start(voters[0], mistake)?;
+
+            let pauses = [PAUSES[1 + self.random.position(3)], PAUSES[2 + self.random.position(3)]];
+            self.work_for(pauses[0])?;
+            self.partition(&side)?;
+            self.work_for(pauses[1])?;
+        }
+        Ok(())
+    }
+
+    /// Recreates all voters without their directories, the author of the first roster before the others.
+    fn recreate(&mut self) -> Checked {
+        let voters = Vec::from_iter(self.voters.clone());
+        self.stop(&voters)?;
+        self.pause()?;
+
+        self.start(voters[0], Mistake::Wipe)?;
+        self.pause()?;
+        voters[1..].iter().try_for_each(|voter| self.start(*voter, Mistake::Wipe))?;
+        self.work_for(secs(20))
+    }
+
     fn mistake(&mut self) -> Mistake {
         use Mistake::{NoDirectory, None, Restore, Unmount, Wipe, WrongCluster};
         let choices =
@@ -265,8 +318,7 @@ impl Operator {
         choices[self.random.position(choices.len())]
     }
 
-    fn partition(&mut self) -> Checked {
-        let side = self.some_of(0..MEMBERS, 400_000);
+    fn partition(&mut self, side: &[u32]) -> Checked {
         self.log(format_args!("partition of {side:?}"));
         let (one, other) = (0..MEMBERS).map(Index).partition(|index| side.contains(&index.0));
 
@@ -413,135 +465,5 @@ impl Operator {
         self.changes += 1;
         self.count("changed the voters");
         Ok(())
-    }
-}
-
-/// The repair.
-impl Operator {
-    /// Ends all faults, follows the advice of health, and checks that the cluster then serves all of its data.
-    fn settle(&mut self) -> Checked {
-        self.log(format_args!("repair"));
-        self.hosts.sim.heal_all()?;
-        self.is_partitioned = false;
-
-        let is_misconfigured =
-            |host: &u32| self.unmounted.contains_key(host) || self.hosts.setup(*host).cluster != CLUSTER;
-        self.stop(&(0..MEMBERS).filter(is_misconfigured).collect::<Vec<_>>())?;
-        for host in 0..MEMBERS {
-            if self.hosts.node(host).is_none() {
-                self.start(host, Mistake::None)?;
-            }
-        }
-        self.hosts.resolve_seeds()?;
-
-        // An outdated list and lost registers each need one remedy.
-        for _ in 0..3 {
-            if self.await_service()? {
-                self.has_moved_voter = false;
-                return self.check_kv_store();
-            }
-            self.follow_advice()?;
-        }
-        self.fail(format!("no service after the remedies: {}", self.describe()))
-    }
-
-    /// Returns true once the lock has moved, and each worker has used its register twice.
-    fn await_service(&mut self) -> Result<bool, bruit_sim::Violation> {
-        let progress = |this: &Self| {
-            let mut ledger = this.ledger.get();
-            let successes =
-                WORKERS.map(|worker| ledger.counters.entry(worker).or_default().successes).collect();
-            (ledger.grants, successes)
-        };
-        let (grants, successes): (u64, Vec<u64>) = progress(self);
-        WORKERS
-            .into_iter()
-            .try_for_each(|worker| self.hosts.command(worker, Command::Unlock(LOCK.into())))?;
-
-        let serves = |this: &Self| {
-            let (grants_now, successes_now) = progress(this);
-            let is_ready =
-                |(host, node): (u32, &Node)| node.readiness(this.hosts.now_of(host)) == Readiness::Ready;
-            grants_now > grants
-                && successes_now.iter().zip(&successes).all(|(now, before)| *now > before + 2)
-                && this.hosts.nodes().all(is_ready)
-        };
-        self.work_until(PATIENCE, |this| serves(this) || this.needs_register_recovery())?;
-        Ok(serves(self))
-    }
-
-    fn needs_register_recovery(&self) -> bool {
-        self.hosts.nodes().any(|(host, node)| {
-            let leads = node.election().token(self.hosts.now_of(host)).is_some();
-            let is_lost = matches!(node.registers().state(), Some(RegisterState::NeedsRecovery(_)));
-            leads && (is_lost || !node.registers().histories().is_empty())
-        })
-    }
-
-    fn follow_advice(&mut self) -> Checked {
-        let names_the_list = |(host, node): (u32, &Node)| {
-            health::unconfirmed_warning(node, self.hosts.now_of(host))
-                .is_some_and(|text| text.contains("BRUIT_VOTERS"))
-        };
-
-        if self.needs_register_recovery() {
-            self.recover_registers()
-        } else if self.hosts.nodes().any(names_the_list) {
-            self.count("remedy: corrected the list");
-            self.list.clone_from(&self.voters);
-            let voters = Vec::from_iter(self.voters.clone());
-            self.stop(&voters)?;
-            voters.into_iter().try_for_each(|voter| self.start(voter, Mistake::None))
-        } else {
-            self.fail(format!("no service, and no remedy: {}", self.describe()))
-        }
-    }
-
-    fn recover_registers(&mut self) -> Checked {
-        self.count("remedy: recovered the registers");
-        let latest = self.voters.iter().filter_map(|voter| Some((self.table_version(*voter)?, *voter))).max();
-        let source = latest.map_or(Recovery::Empty, |(_, voter)| Recovery::From(id(voter)));
-
-        // The operator accepts that a recovery can lose writes. No backup from before it is used again.
-        for counter in self.ledger.get().counters.values_mut() {
-            counter.acknowledged = None;
-        }
-        self.changes += 1;
-
-        let request = AdminRequest::new(AdminOp::RecoverRegisters(source)).within(PATIENCE);
-        self.hosts.command(CANDIDATES, Command::Administer(request))?;
-        self.work_until(PATIENCE, |this| !this.needs_register_recovery()).map(drop)
-    }
-
-    /// Checks that all members have the earlier keys, and a new one.
-    fn check_kv_store(&mut self) -> Checked {
-        let key = format!("written at {}", self.hosts.sim.now());
-        self.hosts.command(CANDIDATES, Command::Kv(vec![Write::put(key.clone(), "value")]))?;
-        self.ledger.get().keys.push(key);
-
-        let missing = |this: &Self| {
-            let is_missing = |key: &&String| this.hosts.nodes().any(|(_, node)| node.kv().get(key).is_none());
-            this.ledger.get().keys.iter().find(is_missing).cloned()
-        };
-        self.work_until(PATIENCE, |this| missing(this).is_none())?;
-        if let Some(key) = missing(self) {
-            return self.fail(format!("the KV key {key:?} is lost"));
-        }
-
-        // KV writes are stored within a second.
-        self.ledger.get().is_forgotten = false;
-        self.work_for(secs(2))
-    }
-
-    fn describe(&self) -> String {
-        let describe = |(host, node): (u32, &Node)| {
-            let readiness = node.readiness(self.hosts.now_of(host));
-            let (origin, voters) = (node.quorum().generation(), voters_of(node));
-            format!(
-                "\n  {host}: {readiness:?}, voters {voters:?} of {origin:?}, {:?}",
-                node.registers().state()
-            )
-        };
-        self.hosts.nodes().map(describe).collect()
     }
 }

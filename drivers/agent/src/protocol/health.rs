@@ -42,6 +42,10 @@ impl HealthView {
                 "{reason}; if all other members are permanently lost, run `bruit roster set FILE --force` after \
                  each start"
             ),
+            Readiness::NotUp(reason @ Reason::RosterUnverified(_)) => format!(
+                "{reason}{on_probation}; start the missing voters. If they run already or are permanently lost, \
+                 run `bruit roster set FILE --force` on one member"
+            ),
             Readiness::NotUp(reason) => format!("{reason}{on_probation}"),
             Readiness::Isolated { silence } => isolated_reason(node, silence),
             Readiness::MetNobody => {
