@@ -12,6 +12,7 @@ mod histories;
 mod hostile;
 #[cfg(any(clippy, not(debug_assertions)))]
 mod isolation;
+mod leaving;
 mod losses;
 mod pushes;
 mod reach;

@@ -2,11 +2,11 @@
 
 use core::net::SocketAddr;
 
-use bruit_core::{Command, Config, Discovery, Node, NodeId, Notice, SyncWait, Time};
+use bruit_core::{Action, Boot, Command, Config, Discovery, Event, Node, NodeId, Notice, SyncWait, Time};
 use bruit_sim::network::BRIDGE;
 use bruit_sim::{Check, Cluster, Happening, Index, Join, Link, NetworkConfig, Op, Sim, Spawn, Violation};
 
-use crate::support::{Checked, link, secs};
+use crate::support::{Checked, link, millis, secs};
 
 /// The member that advertises the address of its container bridge.
 const WORKER: NodeId = NodeId(4);
@@ -164,5 +164,48 @@ fn load_balancer_that_returns_a_join_stays_a_silent_seed() -> Checked {
 
     assert!(!node(&sim, 0).readiness(node(&sim, 0).now()).is_ready());
     assert_ne!(node(&sim, 0).addr(), balancer);
+    Ok(())
+}
+
+#[test]
+fn own_join_proves_nothing_about_an_address_that_the_loop_has_not_declared() {
+    let seed = host(9);
+    let is_ready = |declares: bool| {
+        let boot = Boot::new(NodeId(1), "a", ([0, 0, 0, 0], seed.port()).into(), 1, [0; 32]);
+        let mut node = Node::new(boot, Config::lan("test"), Time::ZERO).expect("the preset is valid");
+        let declaration = declares.then(|| Command::DeclareAddress(seed.ip()));
+        let commands = declaration.into_iter().chain([Command::Join { seeds: vec![seed] }]);
+        let mut actions: Vec<_> =
+            commands.flat_map(|command| node.handle(Event::Command(command), Time::ZERO)).collect();
+
+        // Every datagram comes back from the seed.
+        let mut now = Time::ZERO;
+        while now < Time::ZERO + secs(60) {
+            now = now + millis(50);
+            for action in core::mem::take(&mut actions) {
+                if let Action::Send { bytes, .. } = action {
+                    actions.extend(node.handle(Event::Datagram { from: seed, bytes: &bytes }, now));
+                }
+            }
+            actions.extend(node.handle(Event::Tick, now));
+        }
+        assert_eq!(node.addr() == seed, declares);
+        node.readiness(now).is_ready()
+    };
+
+    assert!(is_ready(true));
+    assert!(!is_ready(false));
+}
+
+#[test]
+fn first_joiner_corrects_an_address_that_was_guessed_among_several() -> Checked {
+    let mut sim = simulation(1);
+    start(&mut sim, &[BRIDGE, host(1)])?;
+    sim.run_for(secs(15))?;
+    assert_eq!(node(&sim, 0).addr(), BRIDGE);
+
+    start(&mut sim, &[host(1)])?;
+    sim.run_for(secs(3))?;
+    assert_eq!(node(&sim, 0).addr(), host(1));
     Ok(())
 }

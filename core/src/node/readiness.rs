@@ -126,6 +126,13 @@ impl Node {
         self.subsystems.readiness(self.config(), self.now(), now)
     }
 
+    /// Returns whether a member that has, or may have, all keys and maps is sending them to this node. That is false
+    /// while a new cluster only waits for its timeout.
+    #[must_use]
+    pub fn is_fetching_data(&self) -> bool {
+        self.subsystems.is_fetching_data()
+    }
+
     /// Returns what the initial KV sync is waiting for, or `None` unless it is in progress.
     #[must_use]
     pub fn sync_wait(&self, now: Time) -> Option<SyncWait> {

@@ -14,6 +14,8 @@ const KV_PREFIX: [u8; 4] = [0; 4];
 const IS_REPAIR: u8 = 1;
 const HAS_MORE: u8 = 2;
 const IS_WITHHELD: u8 = 4;
+/// The last eight bytes are the wall clock of the writing. Only files have this flag.
+const HAS_CLOCK: u8 = 8;
 
 /// A list of KV entries: a store payload, or a whole table on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +24,8 @@ pub struct KvEntries<'a> {
     pub purpose: KvPurpose,
     /// Whether the entries come from a disk whose roster is unverified (rule E17).
     pub(crate) is_withheld: bool,
+    /// The wall clock from which the TTLs in a file count, in nanoseconds since 1970 (rule D11).
+    pub written_at: Option<u64>,
     entries: &'a [u8],
 }
 
@@ -102,7 +106,13 @@ impl<'a> KvEntries<'a> {
         let flags = reader.u8()?;
         let repair = KvPurpose::Repair { has_more: flags & HAS_MORE != 0 };
         let purpose = if flags & IS_REPAIR == 0 { KvPurpose::Fresh } else { repair };
-        let entries = Self { purpose, is_withheld: flags & IS_WITHHELD != 0, entries: reader.rest() };
+        let mut entries =
+            Self { purpose, is_withheld: flags & IS_WITHHELD != 0, written_at: None, entries: reader.rest() };
+        if flags & HAS_CLOCK != 0 {
+            let (items, clock) = entries.entries.split_last_chunk().ok_or(DecodeError::Truncated)?;
+            entries.entries = items;
+            entries.written_at = Some(u64::from_le_bytes(*clock));
+        }
 
         // Validate every entry now, so that `iter` cannot fail.
         let mut items = EntryReader::new(entries.entries);
@@ -204,6 +214,7 @@ impl<'a> EntryReader<'a> {
 pub struct KvWriter {
     bytes: Vec<u8>,
     stamp: u64,
+    has_ttl: bool,
 }
 
 impl KvWriter {
@@ -216,7 +227,7 @@ impl KvWriter {
             KvPurpose::Repair { has_more: false } => IS_REPAIR,
             KvPurpose::Repair { has_more: true } => IS_REPAIR | HAS_MORE,
         });
-        Self { bytes, stamp: 0 }
+        Self { bytes, stamp: 0, has_ttl: false }
     }
 
     /// Returns the number of bytes written so far.
@@ -263,6 +274,7 @@ impl KvWriter {
             KvState::Mortal { value, life } => {
                 put_value(out, 3, value);
                 out.put_varint(life);
+                self.has_ttl = true;
             }
             KvState::Ended { hash, rest } | KvState::Unsure { hash, rest } => {
                 out.put_u8(if matches!(item.state, KvState::Ended { .. }) { 1 } else { 4 });
@@ -270,6 +282,15 @@ impl KvWriter {
                 out.put_varint(rest);
             }
         }
+    }
+
+    /// Returns the content of a file. If a value has a TTL, it includes the wall clock.
+    pub(crate) fn finish_file(mut self, wall_clock: u64) -> Vec<u8> {
+        if self.has_ttl {
+            self.bytes[KV_PREFIX.len()] |= HAS_CLOCK;
+            self.bytes.put_u64(wall_clock);
+        }
+        self.bytes
     }
 
     /// Returns the encoded entries.

@@ -89,11 +89,13 @@ pub(super) const FOUNDERS_MAX: usize = 9;
 const PREDECESSOR_EXTENSION_BYTES: usize = 2 + 8;
 /// The lease extension of a record: tag, length, milliseconds.
 const GRANT_EXTENSION_BYTES: usize = 2 + 4;
+/// The extension of a member with a restored map: tag, length, timestamp.
+const RESTORED_STAMP_EXTENSION_BYTES: usize = 2 + 8;
 /// The longest capability extension of a record: tag, length, bits.
 pub(super) const CAPABILITIES_EXTENSION_BYTES: usize = 2 + CAPABILITY_BYTES_MAX;
 pub(super) const CAPABILITY_BYTES_MAX: usize = 4;
 /// The extension space that is still free.
-const FREE_EXTENSION_BYTES: usize = 18;
+const FREE_EXTENSION_BYTES: usize = 8;
 // Members drop a record whose extensions exceed `EXTENSION_BYTES_MAX`.
 const _: () = assert!(
     LEADER_EXTENSION_BYTES
@@ -102,6 +104,7 @@ const _: () = assert!(
         + FOUNDERS_EXTENSION_BYTES
         + PREDECESSOR_EXTENSION_BYTES
         + GRANT_EXTENSION_BYTES
+        + RESTORED_STAMP_EXTENSION_BYTES
         + CAPABILITIES_EXTENSION_BYTES
         + FREE_EXTENSION_BYTES
         == EXTENSION_BYTES_MAX

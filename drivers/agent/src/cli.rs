@@ -38,7 +38,8 @@ pub(crate) const EXIT_LOCK_REFUSED: u8 = 125;
 /// agent` runs a member; most other commands send a request to it.
 ///
 /// Exit codes: 0 success, 1 request failed or rejected, 2 no agent reachable, 3 usage error. Register
-/// requests also use 4 (unavailable, without effect) and 5 (outcome unknown).
+/// requests also use 4 (unavailable, without effect), 5 (outcome unknown) and 6 (fenced read refused). A KV write
+/// exits with 5 if the disk has not stored it.
 #[derive(Debug, Parser)]
 #[command(name = "bruit", version, max_term_width = 80, help_template = topics::help_template())]
 pub(crate) struct Cli {

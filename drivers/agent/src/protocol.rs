@@ -191,6 +191,9 @@ pub(crate) enum Request {
     /// Imports a batch of a backup. A put-if-absent write is skipped if its key has a value.
     KvImport {
         writes: Vec<WriteView>,
+        /// Whether another batch follows. Only the response to the last one waits for the disk.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        more: bool,
     },
     /// Returns the size and the quota of the KV store.
     KvUsage {},
@@ -233,6 +236,8 @@ pub(crate) enum Request {
     RegisterImport {
         entries: Vec<(String, Bytes)>,
         if_absent: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        fence: Option<FenceView>,
     },
     RegisterStatus {},
     /// Returns the leader's `registers.quota_bytes`.

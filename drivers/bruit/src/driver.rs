@@ -28,6 +28,7 @@ use crate::subscriptions::notices::DriverNotice;
 
 mod admin;
 mod callers;
+mod data_waits;
 pub(crate) mod live;
 mod locks;
 mod monitoring;
@@ -47,6 +48,8 @@ mod supervision;
 mod wall_clock;
 
 use callers::{Callers, Issuer, StepResult};
+use data_waits::is_kv_confirmation;
+pub(crate) use data_waits::{FETCH_WAIT, FLUSH_WAIT};
 use locks::LockUsers;
 pub(crate) use locks::finish_time;
 use monitoring::Monitoring;
@@ -102,9 +105,11 @@ pub(crate) struct Lifecycle {
     /// Whether subscriptions stay open after the node stops. If so, the owner of this driver closes them by
     /// calling `end` after the last disk write.
     pub(crate) defers_end: bool,
+    /// Whether `connect` waits for the keys and maps.
+    awaits_data: bool,
     departed: Option<bool>,
-    /// Whether the last leave has not handed over the member map.
-    has_lost_map_writes: bool,
+    /// Whether the last leave has not handed over the member map or the broadcasts.
+    has_lost_data: bool,
     /// Whether a panic has interrupted the handling of an event, which may leave the node inconsistent.
     has_panicked: bool,
     /// Selects the events at which a test injects a panic.
@@ -322,11 +327,12 @@ impl Driver {
 
         let phase = self.node.phase();
         let is_request = is_request_command(&event);
+        let has_stored_kv = is_kv_confirmation(&event);
         let was_giving_up_vote = self.node.quorum().gives_up_vote();
         let leave = self.prepare_leave(&event, now);
         if leave.is_some() && phase == Phase::Running {
             self.lifecycle.departed = None;
-            self.lifecycle.has_lost_map_writes = false;
+            self.lifecycle.has_lost_data = false;
         }
 
         assert!(
@@ -362,6 +368,7 @@ impl Driver {
             // domain.
             self.waiters.wake_all();
         }
+        self.wake_data_waiters(has_stored_kv);
         self.halt_if_finished();
         if is_tick && !self.is_stopped() {
             self.report_warning_changes();
@@ -470,9 +477,9 @@ impl Driver {
         }
 
         match &notice {
-            Notice::MapNotHandedOver => self.lifecycle.has_lost_map_writes = true,
+            Notice::MapNotHandedOver | Notice::BroadcastsNotHandedOver => self.lifecycle.has_lost_data = true,
             Notice::Departed { acknowledged, .. } => {
-                self.lifecycle.departed = Some(*acknowledged && !self.lifecycle.has_lost_map_writes);
+                self.lifecycle.departed = Some(*acknowledged && !self.lifecycle.has_lost_data);
             }
             Notice::Member { .. } => self.subscribers.view_version += 1,
             Notice::StoreChanged => self.subscribers.store_version += 1,
@@ -511,6 +518,8 @@ impl Driver {
 
     /// Notifies the application of a non-fatal driver error.
     pub(crate) fn report_trouble(&mut self, trouble: Trouble) {
+        // The trouble may be a failed write, which ends a flush.
+        self.waiters.wake(&Topic::KvStored);
         self.push(DriverNotice::Trouble(trouble));
     }
 

@@ -217,8 +217,13 @@ pub enum StartError {
         /// The member's name.
         name: String,
     },
-    /// The voters are declared persistent, and this member is one of them, but it has no state directory.
+    /// This member is one of the named voters, but it has no state directory.
     DisklessVoter,
+    /// Other hosts could reach the member at this address, but it has neither an encryption key nor TLS.
+    Unprotected {
+        /// The bound or advertised address, or the multicast group.
+        addr: SocketAddr,
+    },
 }
 
 impl StartError {
@@ -253,6 +258,12 @@ impl fmt::Display for StartError {
                 f,
                 "a voter needs a state directory: set BRUIT_STATE or call Builder::state_dir; for a trial, set BRUIT_DEV=1"
             ),
+            Self::Unprotected { addr } => write!(
+                f,
+                "no encryption key: anyone who reaches {addr} could read and change the cluster's data. Set \
+                 BRUIT_KEYRING_TEXT to the output of `bruit keygen` on every member, or use a key file or TLS. For a \
+                 trial, bind 127.0.0.1 or set BRUIT_DEV=1. On a trusted network, set BRUIT_KEYRING_TEXT=unsealed"
+            ),
             Self::Journal(error) => write!(f, "{error}"),
             Self::Randomness(error) => {
                 write!(f, "cannot get random bytes from the operating system: {error}")
@@ -281,7 +292,7 @@ impl fmt::Display for StartError {
 debug_with_text! {
     StartError:
     Bind Multicast Address Config KeyFile Key State NoStateDir Journal Randomness System EpochEnd NotNew
-    Variable Join Stopped DisklessVoter
+    Variable Join Stopped DisklessVoter Unprotected
 }
 
 impl Error for StartError {
@@ -301,6 +312,7 @@ impl Error for StartError {
             Self::Join(error) => error.source(),
             Self::NoStateDir
             | Self::DisklessVoter
+            | Self::Unprotected { .. }
             | Self::Randomness(_)
             | Self::EpochEnd(_)
             | Self::NotNew

@@ -19,11 +19,13 @@ use crate::disk::keyring::Keys;
 mod choices;
 mod spelling;
 mod transport;
+mod variables;
 
 pub use crate::base::flaw::plain_name;
 pub use choices::{Choices, Naming};
 pub use spelling::{Spelling, trim_variable, voter_list_flaw};
 pub use transport::{Protocol, Transport, transport};
+pub use variables::{AGENT_VARIABLES, CLIENT_VARIABLES, MEMBER_VARIABLES, check_environment};
 
 /// The default port. Docker Swarm uses the same port.
 pub const DEFAULT_PORT: u16 = 7_946;
@@ -33,61 +35,6 @@ pub const FILE_VARIABLE: &str = "BRUIT_KEYRING";
 pub const TEXT_VARIABLE: &str = "BRUIT_KEYRING_TEXT";
 /// The default name of a member for development, and the start of its cluster's name.
 pub const DEV_NAME: &str = "dev";
-
-/// The variables that a library member honours.
-pub const MEMBER_VARIABLES: [&str; 30] = [
-    "BRUIT_CLUSTER",
-    "BRUIT_PRESET",
-    "BRUIT_DEV",
-    "BRUIT_BIND",
-    "BRUIT_NAME",
-    "BRUIT_ID",
-    "BRUIT_JOIN",
-    "BRUIT_STATE",
-    "BRUIT_ADVERTISE",
-    "BRUIT_MULTICAST",
-    "BRUIT_INTERFACE",
-    "BRUIT_ELECT",
-    "BRUIT_VOTERS",
-    "BRUIT_PERSISTENT_VOTERS",
-    "BRUIT_LEASE_TERM",
-    "BRUIT_PRIORITY",
-    "BRUIT_ZONE",
-    "BRUIT_META",
-    "BRUIT_TAG",
-    "BRUIT_PEERS_FILE",
-    FILE_VARIABLE,
-    TEXT_VARIABLE,
-    "BRUIT_JOURNAL",
-    "BRUIT_NO_GSO",
-    "BRUIT_TRANSPORT",
-    "BRUIT_ALSO_ACCEPT",
-    "BRUIT_TLS_CA_FILE",
-    "BRUIT_TLS_CERT_FILE",
-    "BRUIT_TLS_KEY_FILE",
-    "BRUIT_TLS_SERVER_NAME",
-];
-/// The variables that only the agent can honour.
-pub const AGENT_VARIABLES: [&str; 7] = [
-    "BRUIT_CONFIG",
-    "BRUIT_CONTROL_GROUP",
-    "BRUIT_ON_QUERY",
-    "BRUIT_ON_EVENT",
-    "BRUIT_HTTP",
-    "BRUIT_LOG_LEVEL",
-    "BRUIT_TRACE",
-];
-/// The variables that the client commands read too, so that they may be set beside any member.
-pub const CLIENT_VARIABLES: [&str; 2] = ["BRUIT_CONTROL", "BRUIT_JSON"];
-
-/// Returns whether a variable looks like an option but is none, and is therefore probably mistyped. The
-/// address and port variables that Kubernetes sets for each service do not count.
-#[must_use]
-pub fn is_unknown_variable(name: &str) -> bool {
-    let is_from_kubernetes = name.contains("_SERVICE_") || name.contains("_PORT");
-    let is_known = [&MEMBER_VARIABLES[..], &AGENT_VARIABLES, &CLIENT_VARIABLES].concat().contains(&name);
-    name.starts_with("BRUIT_") && !is_from_kubernetes && !is_known
-}
 
 /// Returns the settings of the preset with this name, in any letter case.
 pub fn preset(name: &str, cluster: &str) -> Result<Config, String> {

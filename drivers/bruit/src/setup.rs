@@ -9,7 +9,7 @@ mod transport;
 
 use std::collections::VecDeque;
 use std::io;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
@@ -149,6 +149,7 @@ impl Setup {
         runtime: Option<Arc<dyn Runtime>>,
     ) -> Result<Opened, StartError> {
         self.check_transport(&socket, runtime.as_deref())?;
+        self.check_protection(socket.local(), runtime.is_some())?;
         self.apply_env_choices()?;
         self.check_voter_disk(runtime.is_some())?;
         if let Some(warning) = lease_warning(&self.settings.config) {
@@ -200,6 +201,18 @@ impl Setup {
 
         let connections = socket.connections().map(|socket| Arc::clone(socket) as Arc<dyn Socket>);
         Ok(self.socket.take().or(connections).map_or(Receivers::System(sockets), Receivers::Custom))
+    }
+
+    /// Checks that the member does not serve other hosts without a key.
+    fn check_protection(&self, bound: SocketAddr, has_custom_runtime: bool) -> Result<(), StartError> {
+        // The addresses of another network say nothing about who can reach it. A host's loop uses the real one,
+        // unless its address is virtual.
+        let has_own_transport = if self.is_hosted { is_virtual(bound) } else { self.socket.is_some() };
+        let has_custom_network = has_custom_runtime || has_own_transport;
+        if has_custom_network || self.keys.is_some() {
+            return Ok(());
+        }
+        self.transport.check_without_keys([Some(bound), self.advertise, self.group()])
     }
 
     /// Checks that a named voter has a state directory, without which it would forget acknowledged writes.
@@ -257,6 +270,13 @@ impl Setup {
             | FirstPhase::Relay { .. } => None,
         }
     }
+}
+
+/// Returns whether an address is in the block of [`bruit_core::virtual_addr`].
+fn is_virtual(addr: SocketAddr) -> bool {
+    let IpAddr::V6(ip) = addr.ip() else { return false };
+    let number = ip.octets().last_chunk().copied().map_or(0, u64::from_be_bytes);
+    addr == bruit_core::virtual_addr(number)
 }
 
 /// The keys of a node, and the file that they came from.

@@ -212,12 +212,12 @@ impl NodeSocket {
         self.is_os_socket() && !self.local.ip().is_unspecified() && is_foreign(self.local.ip())
     }
 
-    /// Returns whether a source has this socket's port, although this socket cannot have sent from there.
-    pub(crate) fn is_imitated_by(&self, source: SocketAddr) -> bool {
-        let is_on_network = matches!(self.socket, Backend::System(_) | Backend::Connections(_));
-        let ip = self.local.ip();
-        let has_other_ip = || if ip.is_unspecified() { is_foreign(source.ip()) } else { source.ip() != ip };
-        is_on_network && source.port() == self.local.port() && has_other_ip()
+    /// Returns whether this socket's datagrams can have this source. The addresses of a custom runtime's host are
+    /// unknown.
+    pub(crate) fn has_source(&self, source: SocketAddr, has_custom_runtime: bool) -> bool {
+        let ip = self.local.ip().to_canonical();
+        let is_on_host = || ip.is_unspecified() && !has_custom_runtime && !is_foreign(source.ip());
+        source.port() == self.local.port() && (source.ip() == ip || is_on_host())
     }
 
     /// Binds a blocking socket to the same IP address and a free port. Read it with [`Self::recv_timeout`].

@@ -10,7 +10,8 @@
 //! use bruit::tokio::Bruit;
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let (bruit, mut notices) = Bruit::bind("0.0.0.0:7000", "web-1", Config::lan("shop")).await?;
+//! let (bruit, mut notices) =
+//!     Bruit::builder("web-1", Config::lan("shop")).keyring("keyring").start("0.0.0.0:7000").await?;
 //! bruit.join(["web-2.internal:7000", "web-3.internal:7000"])?;
 //! println!("{:?}", notices.recv().await);
 //! bruit.leave(Duration::from_secs(5)).await?;
@@ -29,7 +30,7 @@
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let group = "239.255.66.117:7947".parse()?;
-//! let builder = Bruit::builder("web-1", Config::lan("shop")).multicast(group, None);
+//! let builder = Bruit::builder("web-1", Config::lan("shop")).keyring("keyring").multicast(group, None);
 //! let (bruit, notices) = builder.start("0.0.0.0:7000").await?;
 //! bruit.join([group])?;
 //! # Ok(())

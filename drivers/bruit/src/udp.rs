@@ -11,7 +11,8 @@
 //!
 //! use bruit::{Bruit, Config};
 //!
-//! let (bruit, notices) = Bruit::bind("0.0.0.0:7000", "web-1", Config::lan("shop"))?;
+//! let (bruit, notices) =
+//!     Bruit::builder("web-1", Config::lan("shop")).keyring("keyring").start("0.0.0.0:7000")?;
 //! bruit.join(["web-2.internal:7000", "web-3.internal:7000"])?;
 //! thread::spawn(move || notices.for_each(|notice| println!("{notice:?}")));
 //!
@@ -30,7 +31,7 @@
 //!
 //! let group = "239.255.66.117:7947".parse()?;
 //! let (bruit, notices) =
-//!     Bruit::builder("web-1", Config::lan("shop")).multicast(group, None).start("0.0.0.0:7000")?;
+//!     Bruit::builder("web-1", Config::lan("shop")).keyring("keyring").multicast(group, None).start("0.0.0.0:7000")?;
 //! bruit.join([group])?;
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```

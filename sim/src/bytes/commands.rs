@@ -17,7 +17,7 @@ use super::voters::{VOTERS, Voters};
 const STEPS_MAX: usize = 24;
 /// The number of byte values that select a command. Raising it changes the meaning of the stored fuzz inputs
 /// that have a higher byte in such a position.
-const COMMAND_CODE_COUNT: u8 = 54;
+const COMMAND_CODE_COUNT: u8 = 56;
 
 /// Runs the fuzz target `commands`. In a cluster with a leader, KV keys and held locks, the members receive
 /// commands of every kind, with empty, ordinary, maximal and oversized arguments.
@@ -122,6 +122,8 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
         51 => Command::LockAsStandby(arguments.text()),
         52 => Command::RegisterWithin { request: register_request(arguments), within: arguments.duration() },
         53 => Command::SendDatagram { to: arguments.id(), port: 1, bytes: arguments.text().into() },
+        54 => Command::FlushKv,
+        55 => Command::DeclareAddress(arguments.addr().ip()),
         _ => return None,
     })
 }

@@ -1,10 +1,11 @@
-//! The broadcast checks: CB1 to CB4, CB6, and CB10 to CB12.
+//! The broadcast checks: CB1 to CB4, CB6, and CB10 to CB13.
 //!
 //! CB5 is an experiment of the `bruit-sim` command, CB8 a report in `tests/it`, and CB9 a test
 //! that compares two runs.
 
 mod delivery;
 mod gaps;
+mod hand_over;
 mod integrity;
 mod latency;
 mod once;
@@ -18,6 +19,7 @@ use bruit_core::wire::Kind;
 
 pub(super) use delivery::Delivery;
 pub(super) use gaps::Gaps;
+pub(super) use hand_over::HandOver;
 pub(super) use integrity::Integrity;
 pub(super) use latency::Latency;
 pub(super) use once::Once;

@@ -215,6 +215,26 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: By::Sweep,
     },
     Mutant {
+        name: "an-isolated-sender-is-a-majority",
+        checks: &["CB11"],
+        patches: &[(
+            "core/src/data/broadcast/reports.rs",
+            "usize::from(self.needs_ack)",
+            "usize::from(self.needs_ack && false)",
+        )],
+        by: By::Sweep,
+    },
+    Mutant {
+        name: "a-leave-does-not-wait-for-its-broadcasts",
+        checks: &["CB13"],
+        patches: &[(
+            "core/src/data/broadcast/hand_over.rs",
+            "self.unconfirmed.add(id.seq, id.seq);",
+            "let _ = id;",
+        )],
+        by: By::Scenario("broadcast::leaving::leave_hands_over_the_last_broadcasts_on_a_lossy_network"),
+    },
+    Mutant {
         name: "everybody-is-counted",
         checks: &["CB11"],
         patches: &[(

@@ -76,10 +76,26 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CK7"],
         patches: &[(
             "core/src/data/kv/disk.rs",
-            "for (key, entry) in values.chain(self.table.tombstones()) {",
-            "let mut bytes = 0;\n            for (key, entry) in values.chain(self.table.tombstones()) {\n                bytes += entry.bytes(key);\n                if bytes > cx.config.store.quota_bytes as usize { break; }",
+            "            writer.push(&item);\n",
+            "if writer.len() <= cx.config.store.quota_bytes as usize / 2 { writer.push(&item); }\n",
         )],
         by: By::MixedSweep,
+    },
+    Mutant {
+        name: "values-with-a-ttl-never-return",
+        checks: &["CK7"],
+        patches: &[("core/src/data/kv/initial_sync.rs", "self.revive_saved_values(cx);", "")],
+        by: By::StoreSweep,
+    },
+    Mutant {
+        name: "the-downtime-does-not-count-against-a-ttl",
+        checks: &["CK7"],
+        patches: &[(
+            "core/src/data/kv/saved.rs",
+            "let life = saved.life_at(wall_clock);",
+            "let life = saved.life_at(wall_clock.min(1));",
+        )],
+        by: By::StoreSweep,
     },
     Mutant {
         name: "a-newcomer-ignores-its-silent-seeds",

@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use super::log::cache::{Handle, NewMessage};
 use super::log::{Event, InsertResult};
+use super::store_payload::decode_age;
 use super::{Arrival, Broadcast, Received, Timer, relay, repair};
 use crate::api::action::Notice;
 use crate::api::config::{FirstPhase, PersistSeen};
@@ -173,10 +174,10 @@ impl Broadcast {
             return self.reject(from.id, task, cx);
         };
 
-        let age = if let ForwardTask::Keep { age } = task {
-            Duration::from_millis(age.into())
-        } else {
-            Duration::ZERO
+        let age = match (id, task) {
+            (Payload::StoreWrite(_), _) => decode_age(received.hops),
+            (Payload::Broadcast(_), ForwardTask::Keep { age }) => Duration::from_millis(age.into()),
+            (Payload::Broadcast(_), _) => Duration::ZERO,
         };
         let hidden = !is_visible && id.origin() != self.log.me();
         let message = NewMessage { id, item: item.bytes(), age, hops: received.hops.max(1), hidden };
@@ -209,7 +210,7 @@ impl Broadcast {
     /// Queues a new store payload for the store.
     fn on_store_payload(
         &mut self,
-        &Received { from, task, .. }: &Received<'_>,
+        &Received { from, task, hops, .. }: &Received<'_>,
         id: StoreWrite,
         handle: Handle,
         peers: Peers<'_>,
@@ -221,7 +222,8 @@ impl Broadcast {
             self.unknown_origins.request_record(id.owner, from, peers, cx);
         }
 
-        self.arrived.push_back((Arrival { from: from.id, is_response: is_response(task) }, handle));
+        let arrival = Arrival { from: from.id, is_response: is_response(task), age: decode_age(hops) };
+        self.arrived.push_back((arrival, handle));
     }
 
     /// Declines a relay request, because the message cannot be accepted now.
@@ -334,7 +336,12 @@ impl Broadcast {
                 relay::Event::Reached { id: Payload::Broadcast(id), arc, ack_count } => {
                     parts.reports.on_reached(id, arc, &ack_count, bcx)
                 }
-                relay::Event::Ended { id: Payload::Broadcast(id) } => parts.reports.on_ended(id, bcx),
+                relay::Event::Ended { id: Payload::Broadcast(id), is_complete } => {
+                    parts.reports.on_ended(id, bcx);
+                    if is_complete {
+                        self.on_confirmed(id);
+                    }
+                }
                 relay::Event::Reached { .. } | relay::Event::Ended { .. } => {}
             }
         }

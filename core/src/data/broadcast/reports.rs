@@ -15,7 +15,7 @@ use super::read::Report;
 use super::relay::Relay;
 use super::{BroadcastCtx, Timer};
 use crate::api::action::{Notice, Reached};
-use crate::base::id::{MessageId, NodeId};
+use crate::base::id::{MemberState, MessageId, NodeId};
 use crate::base::time::Time;
 use crate::transport::context::Ctx;
 use crate::wire::{AckCount, Payload, RingArc};
@@ -37,6 +37,8 @@ struct OpenReport {
     members: Vec<(u64, NodeId, bool)>,
     /// The members that failed or left before they had the message.
     without: Vec<NodeId>,
+    /// Whether a member was down at the submission. The sender may then be isolated, and is no majority by itself.
+    needs_ack: bool,
     majority_notified: bool,
     /// The time at which the report expires.
     deadline: Time,
@@ -57,6 +59,10 @@ impl OpenReport {
 
     fn reached_count(&self) -> usize {
         self.members.iter().filter(|(_, _, has_message)| *has_message).count() + 1
+    }
+
+    fn has_majority(&self) -> bool {
+        self.reached_count() > (self.member_count() / 2).max(usize::from(self.needs_ack))
     }
 }
 
@@ -88,6 +94,7 @@ impl Reports {
         let report = OpenReport {
             members,
             without: Vec::new(),
+            needs_ack: bcx.peers.lists_any(&[MemberState::Down]),
             majority_notified: false,
             deadline,
             poll_at,
@@ -103,13 +110,13 @@ impl Reports {
     pub(super) fn notify_progress(&mut self, cx: &mut Ctx<'_>) {
         self.open.retain(|id, report| {
             let id = *id;
-            if !report.majority_notified && report.reached_count() > report.member_count() / 2 {
+            if !report.majority_notified && report.has_majority() {
                 report.majority_notified = true;
                 cx.out.notify(Notice::Report { id, reached: Reached::Majority });
             }
 
             let mut missing: Vec<NodeId> = report.missing().collect();
-            if missing.is_empty() {
+            if missing.is_empty() && report.majority_notified {
                 let mut without = core::mem::take(&mut report.without);
                 without.sort_unstable();
                 cx.out.notify(Notice::Report { id, reached: Reached::All { without } });
@@ -117,6 +124,9 @@ impl Reports {
             }
 
             if report.deadline <= cx.now {
+                if missing.is_empty() {
+                    missing = core::mem::take(&mut report.without);
+                }
                 missing.sort_unstable();
                 cx.out.notify(Notice::Report { id, reached: Reached::TimedOut { missing } });
                 return false;
@@ -178,6 +188,10 @@ impl Reports {
             let Some(handle) = bcx.log.find(id) else { continue };
 
             let missing: Vec<NodeId> = report.missing().take(POLLED_MEMBERS_MAX).collect();
+            if missing.is_empty() {
+                continue;
+            }
+
             if report.missing().nth(POLLED_MEMBERS_MAX).is_some() {
                 relay.offer(id, handle, bcx);
             } else {

@@ -28,6 +28,22 @@ pub(crate) struct Arrival {
     pub(crate) from: NodeId,
     /// Whether it was sent to this node alone, in response to a request.
     pub(crate) is_response: bool,
+    /// How long it has waited in the queues of its senders. The TTLs in it count from before that.
+    pub(crate) age: Duration,
+}
+
+/// A store payload needs no hop count. With this bit, that field has its age instead, in steps of [`AGE_STEP`].
+const HAS_AGE: u8 = 128;
+const AGE_STEP: Duration = Duration::from_millis(500);
+
+/// Returns the hop field of a store payload, unless its age is negligible.
+pub(super) fn encode_age(age: Duration) -> Option<u8> {
+    let steps = u8::try_from(age.as_millis() / AGE_STEP.as_millis()).unwrap_or(u8::MAX);
+    (steps > 0).then_some(HAS_AGE.saturating_add(steps))
+}
+
+pub(super) fn decode_age(hops: u8) -> Duration {
+    AGE_STEP * u32::from(hops.saturating_sub(HAS_AGE))
 }
 
 /// The minimum interval between payloads of new writes. Writes within the interval share a payload.

@@ -34,6 +34,9 @@ impl Broadcast {
         if message.topic.starts_with(RESERVED_PREFIX) {
             return Err(Rejected::ReservedTopic);
         }
+        if self.is_handing_over() {
+            return Err(Rejected::Leaving);
+        }
         self.send(message, peers, cx).map(Answer::Sent)
     }
 
@@ -52,6 +55,9 @@ impl Broadcast {
         cx.stats.broadcasts_submitted += 1;
         let handle = self.log.insert_local(id, &item, cx);
         self.log.cache.begin(handle);
+        if !message.topic.starts_with(RESERVED_PREFIX) {
+            self.on_submitted(id);
+        }
         self.process_events(peers, cx);
 
         let first = message.first.unwrap_or(cx.config.broadcast.first);

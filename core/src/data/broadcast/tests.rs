@@ -3,6 +3,7 @@
 mod delegates;
 mod evictions;
 mod floods;
+mod hand_over;
 mod limits;
 mod overflow;
 mod polls;

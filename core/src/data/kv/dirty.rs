@@ -16,6 +16,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::entry::Entry;
+use super::saved::SavedValues;
 use super::table::Table;
 use crate::base::id::Slot;
 use crate::base::key::Key;
@@ -26,7 +27,7 @@ use crate::wire::{KvChanges, KvPurpose, KvWriter};
 /// The maximum number of tracked table writes. Several are in flight only when the node stops, or archives
 /// the data of another cluster.
 const TABLES_MAX: usize = 8;
-/// The bytes reserved for an entry's numeric fields and for the table hashes.
+/// The bytes reserved for the table hashes and the wall clock.
 const OVERHEAD_BYTES: usize = 128;
 
 /// Tracks the keys that have changed since the whole table was written to disk. Each change has a sequence
@@ -73,6 +74,15 @@ pub(super) enum ChangesSince {
     Table,
     /// The changes since [`Slot::KvRecent`] was written.
     Recent,
+}
+
+/// The entries of the changed keys, and the time from which their TTLs count.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Source<'a> {
+    pub(super) table: &'a Table,
+    pub(super) saved: &'a SavedValues,
+    pub(super) now: Time,
+    pub(super) wall_clock: u64,
 }
 
 impl DirtyKeys {
@@ -161,9 +171,8 @@ impl DirtyKeys {
     pub(super) fn encode_changes(
         &mut self,
         since: ChangesSince,
-        table: &Table,
+        source: Source<'_>,
         max: usize,
-        now: Time,
     ) -> Option<(u64, Vec<u8>)> {
         // The smaller slot may have the only tombstone for a value that is still in the larger one.
         if since == ChangesSince::Recent && self.is_table_repeated && self.awaits_recent() {
@@ -173,15 +182,18 @@ impl DirtyKeys {
         let first = if since == ChangesSince::Table { 0 } else { self.recent };
         let mut writer = KvWriter::new(KvPurpose::Fresh);
         for (_, key) in self.keys.range(first..) {
-            let Some(entry) = table.get(key.as_str()).or_else(|| self.evicted.get(key)) else { continue };
-            if writer.len() + key.as_bytes().len() + entry.bytes(key) + OVERHEAD_BYTES > max {
+            let entry = || source.table.get(key.as_str()).or_else(|| self.evicted.get(key));
+            let saved = source.saved.item(key, source.wall_clock);
+            let Some(item) = saved.or_else(|| Some(entry()?.item(key, source.now))) else { continue };
+
+            writer.push(&item);
+            if writer.len() + OVERHEAD_BYTES > max {
                 return None;
             }
-            writer.push(&entry.item(key, now));
         }
 
         self.last += 1;
-        Some((self.last, self.finish_changes(writer)))
+        Some((self.last, self.finish_changes(&writer.finish_file(source.wall_clock))))
     }
 
     /// Returns the write that clears a small slot, if the slot has only changes from before the durable
@@ -205,11 +217,11 @@ impl DirtyKeys {
         }
 
         self.used_slots.remove(&slot);
-        Some((table.number, self.finish_changes(KvWriter::new(KvPurpose::Fresh))))
+        Some((table.number, self.finish_changes(&KvWriter::new(KvPurpose::Fresh).finish())))
     }
 
-    fn finish_changes(&self, writer: KvWriter) -> Vec<u8> {
-        KvChanges::bytes(self.tables.iter().map(|table| table.hash), &writer.finish())
+    fn finish_changes(&self, entries: &[u8]) -> Vec<u8> {
+        KvChanges::bytes(self.tables.iter().map(|table| table.hash), entries)
     }
 
     /// Handles the confirmation of a write.
@@ -250,7 +262,13 @@ mod tests {
     /// Returns the serial of an incremental write, or `None` if it is refused.
     fn write(dirty: &mut DirtyKeys, slot: Slot) -> Option<u64> {
         let since = if slot == Slot::KvRecent { ChangesSince::Table } else { ChangesSince::Recent };
-        let (serial, _) = dirty.encode_changes(since, &Table::default(), usize::MAX, Time::ZERO)?;
+        let source = Source {
+            table: &Table::default(),
+            saved: &SavedValues::default(),
+            now: Time::ZERO,
+            wall_clock: 0,
+        };
+        let (serial, _) = dirty.encode_changes(since, source, usize::MAX)?;
         dirty.on_slot_used(slot);
         Some(serial)
     }

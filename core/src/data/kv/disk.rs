@@ -1,12 +1,15 @@
 //! Persistence of the table, so that values and tombstones survive a restart of the whole cluster (rules D10
 //! and D14).
 
+use core::cmp::Ordering;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::dirty::{ChangesSince, DirtyKeys};
+use super::dirty::{ChangesSince, DirtyKeys, Source};
 use super::entry::{Entry, State, TIMESTAMP_END};
+use super::flush::Durability;
+use super::saved::SavedValues;
 use super::table::id_of;
 use super::{Kv, Timer};
 use crate::api::boot::Boot;
@@ -42,9 +45,16 @@ pub(super) struct Disk {
     /// The changes that the table on disk is missing (rule D14). `None` if `store.persist_after` is zero, because
     /// changes are then not written.
     dirty: Option<DirtyKeys>,
+    pub(super) durability: Durability,
+    pub(super) saved: SavedValues,
 }
 
 impl Disk {
+    /// Whether changes are written to a disk.
+    pub(super) const fn is_used(&self) -> bool {
+        self.exists && self.dirty.is_some()
+    }
+
     fn latest_bytes(&self) -> usize {
         self.latest_bytes.unwrap_or(LATEST_SLOT_BYTES_MAX)
     }
@@ -52,6 +62,8 @@ impl Disk {
     /// Marks a key as dirty.
     pub(super) fn on_changed(&mut self, key: &Key) {
         self.has_changed = true;
+        self.durability.on_changed();
+        self.saved.remove(key);
         if let Some(dirty) = &mut self.dirty {
             dirty.mark_dirty(key);
         }
@@ -68,6 +80,7 @@ impl Disk {
     /// changes since the start.
     fn store(&mut self, slot: Slot, serial: u64, bytes: &[u8], cx: &mut Ctx<'_>) {
         cx.out.store(slot, serial, bytes);
+        self.durability.on_submitted(slot, serial);
         if let Some(dirty) = self.dirty.as_mut().filter(|_| !self.exists) {
             dirty.on_stored(slot, serial);
         }
@@ -121,7 +134,7 @@ impl Kv {
         let entries = KvEntries::read(table).map_err(|_| ConfigError::Restored { slot: Slot::Kv })?;
         check_timestamps(Slot::Kv, entries)?;
         for item in entries.iter() {
-            self.restore_entry(&item, config, now);
+            self.restore_entry(&item, entries.written_at, config, now);
         }
 
         let hash = KvChanges::hash_of(table);
@@ -156,7 +169,7 @@ impl Kv {
 
         check_timestamps(slot, changes.entries)?;
         for item in changes.entries.iter() {
-            self.restore_entry(&item, config, now);
+            self.restore_entry(&item, changes.entries.written_at, config, now);
             if let Some(dirty) = &mut self.disk.dirty {
                 dirty.mark_dirty(&item.key.into());
             }
@@ -175,19 +188,27 @@ impl Kv {
     }
 
     /// Inserts a restored entry, unless another slot had a newer one.
-    fn restore_entry(&mut self, item: &KvItem<'_>, config: &Config, now: Time) {
+    fn restore_entry(&mut self, item: &KvItem<'_>, written_at: Option<u64>, config: &Config, now: Time) {
         self.timestamps.observe(item.stamp);
         let mut entry = Entry { is_restored: true, ..Entry::read(item, now) };
         if entry.is_value() && entry.until < Time::MAX {
-            // The downtime is unknown, so the value may have expired.
+            // The value may have expired during the downtime.
             entry.state = State::Unconfirmed;
             entry.until = now + config.store.kv_grace;
         }
 
-        if self.table.get(item.key).is_none_or(|other| other.rank() < entry.rank()) {
-            let key = Key::from(item.key);
+        let key = Key::from(item.key);
+        let order =
+            self.table.get(item.key).map_or(Ordering::Greater, |other| entry.rank().cmp(&other.rank()));
+        if order.is_gt() {
             self.table.set(&key, entry);
             self.update_fingerprint(id_of(&key));
+            self.disk.saved.remove(&key);
+        }
+
+        // A clock that is behind the file cannot tell the downtime.
+        if let Some(written_at) = written_at.filter(|at| order.is_ge() && *at <= self.timestamps.clock(now)) {
+            self.disk.saved.insert(item, written_at);
         }
     }
 
@@ -244,7 +265,9 @@ impl Kv {
         } else {
             usize::MAX
         };
-        let mut encode_changes = |since, max| dirty.encode_changes(since, &self.table, max, cx.now);
+        let wall_clock = self.timestamps.clock(cx.now);
+        let source = Source { table: &self.table, saved: &self.disk.saved, now: cx.now, wall_clock };
+        let mut encode_changes = |since, max| dirty.encode_changes(since, source, max);
         let (slot, (serial, bytes)) = if let Some(latest) = encode_changes(ChangesSince::Recent, latest_max) {
             (Slot::KvLatest, latest)
         } else if let Some(recent) = encode_changes(ChangesSince::Table, recent_max) {
@@ -263,12 +286,15 @@ impl Kv {
     fn write_table(&mut self, cx: &mut Ctx<'_>) {
         let mut writer = KvWriter::new(KvPurpose::Fresh);
         let values = self.table.range("").filter(|(_, entry)| entry.is_value());
-        for (key, entry) in values.chain(self.table.tombstones()) {
-            writer.push(&entry.item(key, cx.now));
+        let tombstones = self.table.tombstones().filter(|(key, _)| !self.disk.saved.contains(key));
+        let wall_clock = self.timestamps.clock(cx.now);
+        let items = values.chain(tombstones).map(|(key, entry)| entry.item(key, cx.now));
+        for item in items.chain(self.disk.saved.items(wall_clock)) {
+            writer.push(&item);
         }
 
         self.disk.recent_bytes = 0;
-        let bytes = writer.finish();
+        let bytes = writer.finish_file(wall_clock);
         self.disk.serial += 1;
         self.disk.written = cx.now;
         self.disk.has_changed = false;
@@ -298,6 +324,7 @@ impl Kv {
         let fits_smallest_slot = self.fits_smallest_slot();
         let Some(dirty) = &mut self.disk.dirty else { return };
         dirty.on_stored(slot, serial);
+        self.disk.durability.on_stored(slot, serial);
         if fits_smallest_slot && slot == Slot::Kv && dirty.has_changes() {
             // Changes made while the table was being written may exist only in an incremental write.
             self.disk.has_changed = true;
@@ -308,6 +335,7 @@ impl Kv {
     /// Removes keys without leaving tombstones, and replaces the table on the disk. The disk may have earlier
     /// values of other keys too, so the table is written even if `keys` is empty.
     pub(super) fn erase(&mut self, keys: &[Key], cx: &mut Ctx<'_>) {
+        self.disk.saved = SavedValues::default();
         for key in keys {
             self.table.remove(key);
             if let Some(dirty) = &mut self.disk.dirty {

@@ -4,6 +4,7 @@ mod bulk;
 mod busy;
 mod conflicts;
 mod newcomers;
+mod ttls;
 
 use core::time::Duration;
 use std::string::{String, ToString as _};
@@ -177,7 +178,14 @@ fn delete_wins_even_if_deleter_never_saw_the_value() {
 #[test]
 fn values_and_tombstones_survive_cluster_restart() {
     let mut lan = lan(3);
-    lan.kv(1, [Write::put("k", "a"), Write::put("gone", "b"), Write::put("short", "c").ttl(Duration::MAX)]);
+    lan.kv(
+        1,
+        [
+            Write::put("k", "a"),
+            Write::put("gone", "b"),
+            Write::put("short", "c").ttl(Duration::from_secs(600)),
+        ],
+    );
     lan.run(2_000);
     lan.kv(2, [Write::delete("gone")]);
     lan.run(2_000);
@@ -192,7 +200,7 @@ fn values_and_tombstones_survive_cluster_restart() {
     restarted.run(9_000);
 
     assert!(restarted.all_have("k", Some("a")) && restarted.all_have("gone", None));
-    assert!(restarted.all_have("short", None), "the TTL may have expired during the downtime");
+    assert!(restarted.all_have("short", None), "the TTL has expired during the downtime");
     assert!(restarted.nodes.values().all(|node| node.kv().usage().remembered == 2));
 }
 

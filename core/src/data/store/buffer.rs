@@ -5,6 +5,7 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
+use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -15,8 +16,13 @@ const OVERHEAD_BYTES: usize = 96;
 /// A shorter run of segments is pulled again, which costs less than a round trip for the next gap.
 const SPARED_RUN_BYTES_MIN: usize = 4 << 10;
 
-/// An encoded segment, and the time from which its TTLs count.
-type ReceivedSegment = (Box<[u8]>, Time);
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct ReceivedSegment {
+    bytes: Box<[u8]>,
+    received_at: Time,
+    /// The time from which its TTLs count.
+    encoded_at: Time,
+}
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Buffer {
@@ -32,7 +38,7 @@ impl Buffer {
 
     /// Returns when the segment after the first gap was received, or `None` if there is no gap.
     pub(super) fn gap_found_at(&self) -> Option<Time> {
-        self.segments.first_key_value().map(|(_, (_, received_at))| *received_at)
+        self.segments.first_key_value().map(|(_, segment)| segment.received_at)
     }
 
     /// Returns the version at which a pull can stop, because a long unbroken run of segments follows it.
@@ -40,7 +46,9 @@ impl Buffer {
         let mut run = 0..0;
         let mut run_bytes = 0;
 
-        for (&(_, from, to), (bytes, _)) in self.segments.range((epoch, 0, 0)..=(epoch, u64::MAX, u64::MAX)) {
+        for (&(_, from, to), ReceivedSegment { bytes, .. }) in
+            self.segments.range((epoch, 0, 0)..=(epoch, u64::MAX, u64::MAX))
+        {
             if from > run.end {
                 run.start = from;
                 run_bytes = 0;
@@ -55,10 +63,17 @@ impl Buffer {
         None
     }
 
-    pub(super) fn insert(&mut self, epoch: u64, (from, to): (u64, u64), bytes: &[u8], received_at: Time) {
+    pub(super) fn insert(
+        &mut self,
+        epoch: u64,
+        (from, to): (u64, u64),
+        bytes: &[u8],
+        age: Duration,
+        now: Time,
+    ) {
         self.segments.entry((epoch, from, to)).or_insert_with(|| {
             self.bytes += bytes.len() + OVERHEAD_BYTES;
-            (bytes.into(), received_at)
+            ReceivedSegment { bytes: bytes.into(), received_at: now, encoded_at: now - age }
         });
     }
 
@@ -69,14 +84,14 @@ impl Buffer {
         }
 
         let first = self.segments.first_entry().filter(|first| *first.key() <= (epoch, version, u64::MAX))?;
-        let (bytes, received_at) = first.remove();
+        let ReceivedSegment { bytes, encoded_at, .. } = first.remove();
         self.bytes -= bytes.len() + OVERHEAD_BYTES;
-        Some((bytes, received_at))
+        Some((bytes, encoded_at))
     }
 
     /// Drops the earliest segment, and returns the bytes that this has freed.
     pub(super) fn drop_earliest(&mut self) -> usize {
-        let freed = self.segments.pop_first().map_or(0, |(_, (bytes, _))| bytes.len() + OVERHEAD_BYTES);
+        let freed = self.segments.pop_first().map_or(0, |(_, segment)| segment.bytes.len() + OVERHEAD_BYTES);
         self.bytes -= freed;
         freed
     }
@@ -92,7 +107,7 @@ mod tests {
     fn buffer(segments: &[(u64, u8)]) -> Buffer {
         let mut buffer = Buffer::default();
         for &(epoch, from) in segments {
-            buffer.insert(epoch, (from.into(), u64::from(from) + 1), &[from], Time::ZERO);
+            buffer.insert(epoch, (from.into(), u64::from(from) + 1), &[from], Duration::ZERO, Time::ZERO);
         }
         buffer
     }
@@ -102,7 +117,7 @@ mod tests {
     fn pull_ends_before_the_first_long_run() {
         let mut buffer = Buffer::default();
         for (from, gap_end) in [(3, None), (7, None), (8, Some(7)), (4, Some(3))] {
-            buffer.insert(1, (from, from + 1), &[0; SPARED_RUN_BYTES_MIN / 2], Time::ZERO);
+            buffer.insert(1, (from, from + 1), &[0; SPARED_RUN_BYTES_MIN / 2], Duration::ZERO, Time::ZERO);
             assert_eq!(buffer.gap_end(1), gap_end);
         }
         assert_eq!(buffer.gap_end(2), None);

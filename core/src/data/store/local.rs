@@ -65,7 +65,7 @@ pub(super) struct LocalMap {
     /// Whether a value without a TTL has changed since then. A restart restores no others (rule D5).
     has_unsaved_value: bool,
     /// The highest timestamp on the disk. Entries up to it were restored.
-    restored_stamp: u64,
+    pub(super) restored_stamp: u64,
 }
 
 impl LocalMap {
@@ -246,6 +246,11 @@ impl Store {
         if self.local.unsent {
             self.deadlines.arm_by(Timer::Flush, self.local.pace.next(flow, cx.now), cx.now);
         }
+    }
+
+    /// Returns the highest restored timestamp, if the local map has any value. Call it before the first write.
+    pub(crate) fn restored_stamp(&self) -> Option<u64> {
+        self.maps.get(&self.me).filter(|replica| replica.map.version > 0).map(|_| self.local.restored_stamp)
     }
 
     /// Whether there are unsent writes.

@@ -205,13 +205,20 @@ impl<'a> Maps<'a> {
     ///
     /// After a restart, the other methods return the previous process's map until the new map arrives. This
     /// method returns nothing in that time, so its result always belongs to the [`boot`](crate::Member::boot)
-    /// that the view shows (rule D17). Values that the new process restored from its disk count as published
-    /// by it.
+    /// that the view shows (rule D17). Values that the new process has restored from its disk are omitted
+    /// until it writes them again.
     ///
     /// Read it again after [`Notice::Member`](crate::Notice::Member) and
     /// [`Notice::StoreChanged`](crate::Notice::StoreChanged).
     pub fn current(self, owner: NodeId, prefix: &str) -> impl Iterator<Item = Value<'a>> {
-        self.current_replica(owner).into_iter().flat_map(move |_| self.map(owner, prefix))
+        let restored_stamp = if owner == self.store.me {
+            self.store.local.restored_stamp
+        } else {
+            self.membership.peers().restored_stamp(owner)
+        };
+
+        let values = self.current_replica(owner).into_iter().flat_map(move |_| self.map(owner, prefix));
+        values.filter(move |value| value.stamp > restored_stamp)
     }
 
     /// Returns the revision of a member's [`current`](Self::current) map, or `None` if there is no such map.

@@ -79,6 +79,7 @@ impl Members {
             return Err(Rejected::Unreachable(addr));
         }
 
+        self.local.has_guessed_addr = false;
         if self.local.addr != addr {
             self.local.addr = addr;
             self.publish_change(cx);
@@ -100,6 +101,11 @@ impl Members {
             self.local.gives_up_vote = gives_up;
             self.publish_change(cx);
         }
+    }
+
+    /// Tells the members which values of the local map are restored. Call it before the start.
+    pub(crate) const fn declare_restored(&mut self, stamp: Option<u64>) {
+        self.local.restored_stamp = stamp;
     }
 
     /// Names an earlier process that has exited, in the first record of this process (rule E28).

@@ -167,7 +167,7 @@ impl Subsystems {
         self.hand_over_data(within, cx)
     }
 
-    /// Hands over the KV store and the local map, including the final writes made under shards and locks.
+    /// Hands over the broadcasts, the KV store and the local map, including the final writes made under shards and locks.
     fn hand_over_data(&mut self, within: Duration, cx: &mut Ctx<'_>) -> Result<Answer, Rejected> {
         if !within.is_zero() && self.layers.data.begin_hand_over(self, cx) == Work::Pending {
             return self.enter(Stage::HandingOverData, within, cx);

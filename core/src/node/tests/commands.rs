@@ -143,6 +143,8 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::LockAsStandby(name()),
         Command::RegisterWithin { request: RegisterRequest::get(name()), within: time },
         Command::SendDatagram { to: NodeId(2), port: short, bytes: payload() },
+        Command::FlushKv,
+        Command::DeclareAddress([10, 0, 0, 1].into()),
     ]
 }
 
@@ -197,6 +199,8 @@ const fn has_limits(command: &Command) -> bool {
         | Command::Unlock(_)
         | Command::Discovery(_)
         | Command::NewCluster
+        | Command::FlushKv
+        | Command::DeclareAddress(_)
         | Command::PredecessorEnded { .. }
         | Command::PersistBeforeStop
         | Command::SetWallClock { .. }

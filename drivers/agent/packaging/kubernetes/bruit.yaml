@@ -82,7 +82,7 @@ spec:
             - { name: BRUIT_LEASE_TERM, value: 1s }
             - { name: BRUIT_STATE, value: /var/lib/bruit/state }
             - { name: BRUIT_CONTROL, value: /run/bruit/agent.sock }
-            # Serves /metrics, and also the member list, without authentication. On IPv6, write "[::]:7980".
+            # Serves /health, /metrics and /leader without authentication. On IPv6, write "[::]:7980".
             - { name: BRUIT_HTTP, value: "0.0.0.0:7980" }
             - name: BRUIT_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }

@@ -31,8 +31,9 @@ pub(crate) use background::start_reaper;
 const POLL_INTERVAL: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(20));
 /// The maximum number of bytes of a command's standard error that are logged.
 const STDERR_BYTES_MAX: usize = 300;
-/// The agent's environment variables that commands must not inherit.
-const PRIVATE_VARIABLES: [&str; 2] = ["BRUIT_KEYRING_TEXT", "NOTIFY_SOCKET"];
+/// The agent's environment variables that commands must not inherit. With `BRUIT_LOCK`, a leader's `BRUIT_TOKEN`
+/// would count as the token of that lock.
+const PRIVATE_VARIABLES: [&str; 3] = ["BRUIT_KEYRING_TEXT", "NOTIFY_SOCKET", "BRUIT_LOCK"];
 
 /// The process groups of running commands, keyed by the shell's process id. The value is the shell's exit
 /// status if the reaper thread has collected it.

@@ -268,7 +268,7 @@ pub(crate) enum ClientCommand {
     ///
     /// The command receives the lock name in BRUIT_LOCK and a fencing token in BRUIT_TOKEN. The token is
     /// greater than the token of any earlier holder. Storage that the command writes to should reject tokens
-    /// lower than the highest that it has seen.
+    /// lower than the highest that it has seen. The command's `bruit register` requests are fenced in that way.
     ///
     /// Signals are forwarded to the command. If the lock is lost, the command and its descendants receive
     /// SIGTERM. If they keep running, they receive SIGKILL before another member can take the lock.

@@ -12,9 +12,11 @@ use super::values::{key, version};
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct FenceArgs {
     /// Fail if a later holder of the lock has used the registers, and stop earlier holders from using them.
-    /// The command must run under `bruit lock`, which sets `BRUIT_LOCK` and `BRUIT_TOKEN`.
-    #[arg(long)]
-    pub(crate) fenced: bool,
+    ///
+    /// This is the default under `bruit lock`, which sets `BRUIT_LOCK` and `BRUIT_TOKEN`, for requests to the
+    /// agent that granted the lock. --fenced=false opts out. A fenced read that is refused exits with 6.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, ignore_case = true, default_missing_value = "true")]
+    pub(crate) fenced: Option<bool>,
 }
 
 /// The commands for registers.
@@ -83,6 +85,8 @@ pub(crate) enum RegisterCommand {
         /// Only keys with this prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
+        #[command(flatten)]
+        fence: FenceArgs,
     },
     /// Restore a backup made by `export`. Other registers are kept.
     ///
@@ -94,6 +98,8 @@ pub(crate) enum RegisterCommand {
         /// Skip registers that already have a value.
         #[arg(long)]
         if_absent: bool,
+        #[command(flatten)]
+        fence: FenceArgs,
     },
     /// Resume after a majority of the copies is permanently lost, or choose between two histories.
     ///

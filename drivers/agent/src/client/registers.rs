@@ -1,8 +1,8 @@
 //! The `bruit register` commands.
 
+mod fence;
 mod session;
 
-use std::env;
 use std::path::{Path, PathBuf};
 
 use bruit::core::limits::{REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX};
@@ -14,7 +14,7 @@ use crate::base::failure::Failure;
 use crate::base::input;
 use crate::base::label::{key_count, quoted};
 use crate::base::output::{print, print_raw, warn};
-use crate::cli::{FenceArgs, RegisterCommand};
+use crate::cli::RegisterCommand;
 use crate::client::backup::Backup;
 use crate::client::kv::{print_imported, print_value, require_prefix, unexpected_reply};
 use crate::client::quota::{Quota, Target};
@@ -23,10 +23,12 @@ use crate::client::writes::{expected_version, payload};
 use crate::protocol::maps::WriteView;
 use crate::protocol::registers::{FenceView, RecoverySource, RegisterView};
 use crate::protocol::{Reply, Request};
+pub(super) use fence::{AGENT_VARIABLE, agent_address, job_fence};
 pub(super) use session::{EXIT_UNAVAILABLE, Session};
 
 /// Sends a register request to the agent.
 pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
+    let read_fence = |args| fence::select(args, control.clone());
     let request = match command {
         RegisterCommand::Get { key, fence, .. } => {
             Request::RegisterGet { key: key.clone(), fence: read_fence(*fence)? }
@@ -48,15 +50,17 @@ pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: boo
         RegisterCommand::List { prefix, fence } => {
             Request::RegisterList { prefix: prefix.clone(), fence: read_fence(*fence)?, inspect: false }
         }
-        RegisterCommand::Export { prefix } => {
-            Request::RegisterList { prefix: prefix.clone(), fence: None, inspect: true }
+        RegisterCommand::Export { prefix, fence } => {
+            Request::RegisterList { prefix: prefix.clone(), fence: read_fence(*fence)?, inspect: true }
         }
         RegisterCommand::Status | RegisterCommand::Recover { yes: false, .. } => Request::RegisterStatus {},
         RegisterCommand::Recover { from, empty, yes: true } => {
             let unnamed = if *empty { RecoverySource::Empty } else { RecoverySource::Latest };
             Request::RegisterRecover { source: from.clone().map_or(unnamed, RecoverySource::Member) }
         }
-        RegisterCommand::Import { file, if_absent } => return import(file, *if_absent, control, json),
+        RegisterCommand::Import { file, if_absent, fence } => {
+            return import(file, *if_absent, read_fence(*fence)?.as_ref(), control, json);
+        }
     };
 
     let reply = Session::open(control)?.request_and_inspect(&request, |response| {
@@ -88,22 +92,6 @@ fn print_reply(command: &RegisterCommand, reply: &Reply, json: bool) -> Result<(
         );
     }
     Ok(())
-}
-
-/// Reads the lock and its token from the environment, if the request is fenced.
-pub(super) fn read_fence(args: FenceArgs) -> Result<Option<FenceView>, Failure> {
-    if !args.fenced {
-        return Ok(None);
-    }
-
-    let variable = |name| {
-        env::var(name).ok().filter(|value| !value.is_empty()).ok_or_else(|| {
-            Failure::Usage(format!(
-                "--fenced needs {name}; run this command under `bruit lock NAME -- COMMAND`"
-            ))
-        })
-    };
-    Ok(Some(FenceView { lock: variable("BRUIT_LOCK")?, token: variable("BRUIT_TOKEN")? }))
 }
 
 pub(super) fn list(
@@ -146,12 +134,18 @@ fn partial_failure(failure: &Failure, done: usize, verb: &str) -> Failure {
 }
 
 /// Restores a backup in the format of `bruit register export`.
-fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
+fn import(
+    file: &Path,
+    if_absent: bool,
+    fence: Option<&FenceView>,
+    control: Option<PathBuf>,
+    json: bool,
+) -> Result<(), Failure> {
     let writes = read_backup(file, if_absent.then_some(""))?;
-    let session = Session::open(control.clone())?;
+    let session = Session::open(control)?;
 
     // The list comes first, because it waits for a leader.
-    let stored = list(&session, "", None)?;
+    let stored = list(&session, "", fence)?;
     let stored = stored.iter().map(|register| (register.key.as_str(), Some(&register.value)));
     let phases = leader_quota(&session)?.plan(writes, stored)?;
 
@@ -161,7 +155,7 @@ fn import(file: &Path, if_absent: bool, control: Option<PathBuf>, json: bool) ->
     for batch in phases.iter().flat_map(|phase| phase.chunks(REGISTER_REQUESTS_MAX)) {
         let entries =
             batch.iter().filter_map(|write| Some((write.key.clone(), write.value.clone()?))).collect();
-        let reply = session.request(&Request::RegisterImport { entries, if_absent });
+        let reply = session.request(&Request::RegisterImport { entries, if_absent, fence: fence.cloned() });
         let reply = reply.map_err(|failure| partial_failure(&failure, written, "written"))?;
 
         let Reply::RegistersImported { kept: skipped } = reply else { return Err(unexpected_reply()) };

@@ -28,6 +28,9 @@ pub(crate) use group::SocketGroup;
 /// How long an exiting agent waits for the removal of its socket file.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The most pipelined KV writes of one connection whose responses wait for the same flush.
+const WRITES_PER_FLUSH_MAX: usize = 1_024;
+
 /// A callback that hands a connection back to the server, which then reads the next request.
 pub(crate) type Resume = Box<dyn FnOnce(Connection) + Send>;
 
@@ -35,6 +38,9 @@ pub(crate) type Resume = Box<dyn FnOnce(Connection) + Send>;
 pub(crate) trait Handler: Send + Sync + 'static {
     /// Handles a request, and returns its final response. May send intermediate responses to `caller`.
     fn handle(&self, request: Request, caller: &Caller<'_>) -> Response;
+
+    /// Waits until the disk has the KV writes that were handled so far.
+    fn flush(&self) -> Result<(), Refusal>;
 
     /// Called after the attempt to send the final response, even if that attempt failed.
     fn on_response_sent(&self, response: &Response);
@@ -164,8 +170,21 @@ impl<H: Handler> Server<H> {
     fn serve_connection(self: &Arc<Self>, caller: Caller<'_>) -> io::Result<()> {
         caller.set_timeouts()?;
 
+        let mut unstored = Vec::new();
         while let Some(line) = caller.next_request()? {
-            let response = match serde_json::from_slice(&line) {
+            let request = match serde_json::from_slice(&line) {
+                Ok(request @ (Request::KvWrite { .. } | Request::KvImport { more: false, .. })) => {
+                    unstored.push(self.handler.handle(request, &caller));
+                    if unstored.len() >= WRITES_PER_FLUSH_MAX || !caller.has_request() {
+                        self.confirm_writes(&mut unstored, &caller)?;
+                    }
+                    continue;
+                }
+                other => other,
+            };
+            self.confirm_writes(&mut unstored, &caller)?;
+
+            let response = match request {
                 Ok(Request::Lock(request)) => {
                     let server = Arc::clone(self);
                     let resume = Box::new(move |connection| server.start(connection));
@@ -179,6 +198,20 @@ impl<H: Handler> Server<H> {
             let result = caller.send(&response);
             self.handler.on_response_sent(&response);
             result?;
+        }
+        Ok(())
+    }
+
+    /// Sends the responses to KV writes, once the disk has them. Pipelined writes thus share one flush.
+    fn confirm_writes(&self, responses: &mut Vec<Response>, caller: &Caller<'_>) -> io::Result<()> {
+        let has_written = responses.iter().any(|response| matches!(response, Response::Ok(_)));
+        let failure = if has_written { self.handler.flush().err() } else { None };
+
+        for response in responses.drain(..) {
+            match (response, &failure) {
+                (Response::Ok(_), Some(failure)) => caller.send(&Response::Refused(failure.clone()))?,
+                (response, _) => caller.send(&response)?,
+            }
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use bruit::Bruit;
 use bruit::coordination::Leadership;
 use bruit::core::limits::{KEY_BYTES_MAX, TOPIC_BYTES_MAX};
 use bruit::core::quorum::RosterChange;
-use bruit::core::{Broadcast, Command, Field, MemberState, Node, NodeId, Readiness, Rejected};
+use bruit::core::{Broadcast, Command, Field, KeyId, MemberState, Node, NodeId, Readiness, Rejected};
 use bruit::data::RegisterRequest;
 use bruit::internal::clock::calendar_nanos;
 use bruit::internal::metrics::gauges::queue_usage;
@@ -206,7 +206,7 @@ impl RequestHandler {
             Request::Snapshot {} => Ok(self.snapshot()),
             Request::Watch { prefix, initial } => self.watch(&prefix, initial.into(), caller),
             Request::KvWrite { writes } => self.kv_write(writes, caller),
-            Request::KvImport { writes } => self.kv_import(writes),
+            Request::KvImport { writes, .. } => self.kv_import(writes),
             Request::KvGet { key } => {
                 self.check_name_len(Field::Key, &key, KEY_BYTES_MAX)?;
                 self.kv_get(&key)
@@ -222,7 +222,9 @@ impl RequestHandler {
                 self.register_write(RegisterRequest::delete(key), expect.as_deref(), fence)
             }
             Request::RegisterList { prefix, fence, inspect } => self.register_list(prefix, fence, inspect),
-            Request::RegisterImport { entries, if_absent } => self.register_import(entries, if_absent),
+            Request::RegisterImport { entries, if_absent, fence } => {
+                self.register_import(entries, if_absent, fence)
+            }
             Request::RegisterStatus {} => Ok(self.register_status()),
             Request::RegisterQuota {} => self.register_quota(),
             Request::RegisterTimeout {} => Ok(self.register_timeout()),
@@ -287,6 +289,13 @@ impl RequestHandler {
     /// The name of a member; empty if the member is unknown.
     pub(crate) fn name_of(&self, id: NodeId) -> String {
         self.bruit.read(|node| node.member(id).map(|member| member.name.into_owned())).unwrap_or_default()
+    }
+
+    /// Returns whether the member has a key or a certificate, even if it still accepts unencrypted traffic.
+    pub(crate) fn has_encryption(&self) -> bool {
+        let has_key =
+            |node: &Node| node.keyring().is_some_and(|keys| keys.ids().any(|id| id != KeyId::UNSEALED));
+        self.transport.has_tls() || self.bruit.read(has_key)
     }
 
     pub(crate) fn health(&self) -> HealthView {

@@ -41,6 +41,14 @@ const INDEX_PAGE: &str = "/health   200 if this member is healthy, otherwise 503
 /leader   the current leader, as `bruit leader --json`
 ";
 
+/// What a client may read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Audience {
+    Trusted,
+    /// Everything except the members, with their tags and metadata.
+    Monitoring,
+}
+
 /// Binds the address of `--http`, before the member starts.
 pub(crate) fn bind(addr: SocketAddr) -> Result<TcpListener, Failure> {
     let bound = TcpListener::bind(addr).and_then(|listener| {
@@ -72,17 +80,26 @@ pub(crate) fn serve(listener: TcpListener, handler: Arc<RequestHandler>) -> io::
 
 async fn accept(listener: tokio::net::TcpListener, handler: Arc<RequestHandler>) {
     let permits = Arc::new(Semaphore::new(CLIENTS_MAX));
+
+    // Probes need a wildcard address, which must not publish what the members' traffic encrypts.
+    let is_wildcard = listener.local_addr().is_ok_and(|addr| addr.ip().to_canonical().is_unspecified());
+    let audience_of = |client: SocketAddr| {
+        let is_remote = is_wildcard && !client.ip().to_canonical().is_loopback();
+        if is_remote && handler.has_encryption() { Audience::Monitoring } else { Audience::Trusted }
+    };
+
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
+        let Ok((stream, client)) = listener.accept().await else {
             // The process is probably out of file descriptors, which are freed as clients disconnect.
             sleep(Duration::from_millis(100)).await;
             continue;
         };
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else { continue };
 
+        let audience = audience_of(client);
         let handler = Arc::clone(&handler);
         let service = service_fn(move |request: Request<Incoming>| {
-            let response = route(request.method(), request.uri(), &handler);
+            let response = route(request.method(), request.uri(), audience, &handler);
             async move { Ok::<_, Infallible>(response) }
         });
         let mut server = http1::Builder::new();
@@ -101,11 +118,11 @@ async fn accept(listener: tokio::net::TcpListener, handler: Arc<RequestHandler>)
 }
 
 /// Returns the response to a request. HEAD is handled like GET, and hyper omits the body.
-fn route(method: &Method, uri: &Uri, handler: &RequestHandler) -> Response<Full<Bytes>> {
+fn route(method: &Method, uri: &Uri, audience: Audience, handler: &RequestHandler) -> Response<Full<Bytes>> {
     let allowed = HeaderValue::from_static("GET, HEAD, OPTIONS");
     if method == Method::OPTIONS {
         // Some load balancers use OPTIONS for health checks.
-        let mut response = route(&Method::HEAD, uri, handler);
+        let mut response = route(&Method::HEAD, uri, audience, handler);
         response.headers_mut().insert(ALLOW, allowed);
         *response.body_mut() = Full::default();
         return response;
@@ -142,6 +159,12 @@ fn route(method: &Method, uri: &Uri, handler: &RequestHandler) -> Response<Full<
                 prometheus::render(&handler.stats(), labels),
             )
         }
+        "/members" if audience == Audience::Monitoring => respond(
+            StatusCode::FORBIDDEN,
+            TEXT_CONTENT_TYPE,
+            "forbidden: an encrypted member lists the members only to loopback clients; to publish the list, give \
+             --http a specific address\n",
+        ),
         "/members" => json(Reply::Members(handler.member_entries())),
         "/leader" => json(Reply::Leader(handler.leader())),
         _ => respond(

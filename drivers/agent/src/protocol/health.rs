@@ -22,6 +22,10 @@ use crate::base::label::node_label;
 use crate::protocol::probation;
 use crate::protocol::warnings::HealthWarning;
 
+/// A seed that leads back to this member counts as silent, unless it is known to be an address of this host.
+const ADVERTISE_ADVICE: &str =
+    "if a seed is a load balancer or this member's own public address, pass --advertise";
+
 /// Whether a member is healthy, and why. Any health warnings are appended to the reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HealthView {
@@ -42,6 +46,7 @@ impl HealthView {
                 "{reason}; if all other members are permanently lost, run `bruit roster set FILE --force` after \
                  each start"
             ),
+            Readiness::NotUp(reason @ Reason::NotJoined) => format!("{reason}{on_probation}; {ADVERTISE_ADVICE}"),
             Readiness::NotUp(reason @ Reason::RosterUnverified(_)) => format!(
                 "{reason}{on_probation}; start the missing voters. If they run already or are permanently lost, \
                  run `bruit roster set FILE --force` on one member"
@@ -86,7 +91,9 @@ fn sync_cause(node: &Node, now: Time) -> String {
         Some(SyncWait::Refused { seed }) => {
             format!("the seed {seed} refuses the join, because its cluster is full (`members_max`)")
         }
-        Some(SyncWait::SilentSeed { seed }) => format!("the seed {seed} has not responded"),
+        Some(SyncWait::SilentSeed { seed }) => {
+            format!("the seed {seed} has not responded; {ADVERTISE_ADVICE}")
+        }
         Some(_) | None => "no known member is synced; waiting for others".to_owned(),
     }
 }

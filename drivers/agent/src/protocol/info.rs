@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use bruit::core::{Node, Time};
+use bruit::core::{KeyId, Node, Time};
 use bruit::transport::Transport;
 use serde::{Deserialize, Serialize};
 
@@ -70,7 +70,8 @@ impl InfoView {
             members,
             health: HealthView::of(node, now),
             leader: LeaderView::of(node, now),
-            encrypted: node.keyring().is_some() || transport.is_tls_only(),
+            encrypted: node.keyring().is_some_and(|keys| keys.ids().all(|id| id != KeyId::UNSEALED))
+                || transport.is_tls_only(),
             transport: if transport.has_connections() { transport.to_string() } else { String::new() },
             yielding: yielding.map(str::to_owned).collect(),
             uncontested_ms: BTreeMap::new(),

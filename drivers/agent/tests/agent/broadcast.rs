@@ -252,6 +252,7 @@ fn agent_does_not_start_with_inconsistent_broadcast_options() {
             .arg("--control")
             .arg(dir.path().join("socket"))
             .args(extra)
+            .env("BRUIT_KEYRING_TEXT", "unsealed")
             .output()
             .expect("the process runs")
     };

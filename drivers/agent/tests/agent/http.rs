@@ -102,3 +102,27 @@ fn half_closed_client_gets_its_response() {
 
     assert!(std::io::read_to_string(stream).expect("read").starts_with("HTTP/1.1 200"));
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn encrypted_member_on_a_wildcard_address_lists_the_members_only_to_loopback_clients() {
+    const SCRIPT: &str = r#"
+        ip link set lo up && ip addr add 192.0.2.1/32 dev lo || exit
+        echo created
+        BRUIT_KEYRING_TEXT=$("$0" keygen) "$0" agent --dev --http 0.0.0.0:7980 --control "$1/a.sock" >/dev/null &
+        status() { exec 3<>"/dev/tcp/$1/7980" && printf 'GET %s HTTP/1.0\r\n\r\n' "$2" >&3 && head -n 1 <&3 | cut -d' ' -f2; }
+        for _ in $(seq 300); do (status 127.0.0.1 /) >/dev/null 2>&1 && break; sleep 0.1; done
+        status 127.0.0.1 /members; status 192.0.2.1 /members; status 192.0.2.1 /leader"#;
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut unshare = crate::support::command("unshare");
+    unshare
+        .args(["-Urnpf", "--kill-child", "bash", "-c", SCRIPT, env!("CARGO_BIN_EXE_bruit")])
+        .arg(dir.path());
+    let output = unshare.output().map(|output| output.stdout).unwrap_or_default();
+
+    match output.strip_prefix(b"created\n") {
+        Some(statuses) => assert_eq!(String::from_utf8_lossy(statuses), "200\n403\n200\n"),
+        None => crate::support::skip("this user cannot create a network namespace"),
+    }
+}

@@ -7,6 +7,7 @@ mod backup;
 mod broadcast;
 mod commands;
 mod config;
+mod defaults;
 mod election;
 mod fast;
 mod health;

@@ -52,6 +52,7 @@ fn lone_agent_joins_the_group_again_on_a_new_interface() {
         joined() { for _ in $(seq 300); do grep -q EF0101EF /proc/net/igmp && return; sleep 0.1; done; false; }
         create || exit
         echo created
+        export BRUIT_KEYRING_TEXT=unsealed
         "$0" agent --cluster test --multicast 239.1.1.239:7947 --control "$1/a.sock" >/dev/null &
         joined && ip link del near && create && joined && echo joined"#;
 

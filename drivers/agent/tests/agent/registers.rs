@@ -84,6 +84,31 @@ fn a_fenced_read_stops_the_previous_lock_holder_from_writing() {
 }
 
 #[test]
+fn job_is_fenced_by_default_at_the_agent_that_granted_its_lock() {
+    let (_dir, agent) = dev_agent();
+    let (_other_dir, other) = dev_agent();
+    let variables = ["job", "--", "printenv", "BRUIT_TOKEN", "BRUIT_LOCK_AGENT"];
+    let variables = String::from_utf8(lock(&agent, &variables).stdout).expect("UTF-8");
+    let (token, granter) = variables.trim().split_once('\n').expect("two lines");
+    let as_former_holder = |agent: &Agent, args: &str| {
+        let mut command = bruit();
+        command.arg("register").args(args.split(' ')).arg("--control").arg(&agent.control);
+        command.envs([("BRUIT_LOCK", "job"), ("BRUIT_TOKEN", token), ("BRUIT_LOCK_AGENT", granter)]);
+        command.output().expect("the process runs")
+    };
+
+    let write = ["job", "--", env!("CARGO_BIN_EXE_bruit"), "register", "put", "k", "new"];
+    assert_outcome(&lock(&agent, &write), 0, "written");
+
+    assert_outcome(&as_former_holder(&agent, "put k late"), 1, "fenced");
+    for read in ["get k", "list", "export"] {
+        assert_outcome(&as_former_holder(&agent, read), 6, "fenced");
+    }
+    assert_outcome(&as_former_holder(&agent, "get k --fenced=false"), 0, "new");
+    assert_outcome(&as_former_holder(&other, "put k elsewhere"), 0, "written");
+}
+
+#[test]
 fn status_does_not_create_the_registers() {
     let (_dir, agent) = dev_agent();
     for command in ["status", "recover", "status"] {

@@ -44,13 +44,14 @@ fn log_level_filters_less_severe_lines() {
     let mut quiet = agent_command("quiet");
     quiet.args(["--json"]);
     quiet.args(["--log-level", "warn", "--join", &a.addr, "--control"]).arg(dir.path().join("quiet.sock"));
-    let mut quiet =
-        KillOnDrop(quiet.env("BRUIT_BNID", "x").stdout(Stdio::piped()).spawn().expect("the process starts"));
+    let mut quiet = KillOnDrop(
+        quiet.args(["--tag", "role=\"web\""]).stdout(Stdio::piped()).spawn().expect("the process starts"),
+    );
 
     let lines = JsonLines::of(&mut quiet.0);
     let first = lines.wait("a line", |_| true);
     assert_eq!((&first["event"], &first["level"]), (&"trouble".into(), &"warn".into()), "{first}");
-    assert!(first["text"].as_str().is_some_and(|text| text.contains("BRUIT_BNID has no effect")), "{first}");
+    assert!(first["text"].as_str().is_some_and(|text| text.contains("--tag")), "{first}");
 
     wait_until("it has joined", || {
         let health = bruit().args(["health", "--control"]).arg(dir.path().join("quiet.sock")).output();

@@ -44,7 +44,7 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.process_group(GUARD.id().try_into().expect("a valid process id"));
 
-    // An agent would take these variables for options, or warn about them.
+    // An agent would take these variables for options, or refuse them.
     for (name, _) in std::env::vars_os() {
         if name.as_encoded_bytes().starts_with(b"BRUIT_") {
             command.env_remove(name);
@@ -196,6 +196,9 @@ impl Agent {
                 command.args(["--cluster", &cluster_name()]);
             }
             command.arg("--state").arg(dir.join(name));
+        }
+        if extra.contains(&"--multicast") && !extra.contains(&"--keyring") {
+            command.env("BRUIT_KEYRING_TEXT", "unsealed");
         }
         command.args(["--name", name]);
         command.arg("--control").arg(&control).args(extra);

@@ -36,8 +36,7 @@ fn warning_about_a_file_ends_when_the_file_is_corrected() {
 #[test]
 fn new_voter_says_why_it_waits_for_the_first_roster() {
     let dir = tempfile::tempdir().expect("a directory");
-    let agent =
-        Agent::start_with(dir.path(), "a", &[], &["--voters", "a"], "[membership]\nheal_interval = '1m'");
+    let agent = Agent::start_with_args(dir.path(), "a", &[], &["--voters", "a", "--preset", "wan"]);
 
     wait_until("the reason", || agent.cli_ok(&["status"]).contains("no roster for up to").then_some(()));
     for command in [&["lock", "job", "--try", "--", "true"][..], &["can-stop"]] {

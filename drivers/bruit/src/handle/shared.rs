@@ -233,6 +233,21 @@ impl<W: WakeUp> Shared<W> {
         })
     }
 
+    /// Starts to store the changes of the KV store, and returns the number of this flush.
+    pub(crate) fn start_flush(&self) -> io::Result<u64> {
+        let answer = self.command(Command::FlushKv).map_err(io::Error::other)?;
+        let Answer::Flushing(flush) = answer else { unreachable!("a flush is answered with its number") };
+        Ok(flush)
+    }
+
+    /// Ends the wait of `connect` for the keys and maps, with a warning if they are still arriving.
+    pub(crate) fn end_fetch_wait(&self) {
+        let warning = self.lock().end_fetch_wait();
+        if let Some(warning) = warning {
+            tracing::warn!(target: "bruit::driver", "{warning}");
+        }
+    }
+
     /// Runs a query command, and returns the reader of its responses.
     ///
     /// # Errors

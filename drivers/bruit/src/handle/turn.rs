@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bruit_core::{Event, Outbox, Time};
+use bruit_core::{Command, Event, Outbox, Time};
 
 use crate::handle::shared::{Shared, WakeUp};
 use crate::socket::DATAGRAM_BYTES_MAX;
@@ -53,6 +53,8 @@ pub(crate) struct Turn<W: WakeUp> {
     last_turn: Time,
     next_warning: Time,
     group_renewal: Renewal,
+    /// The source that was last declared as an address of this host.
+    declared: Option<SocketAddr>,
 }
 
 impl<W: WakeUp> Turn<W> {
@@ -63,6 +65,7 @@ impl<W: WakeUp> Turn<W> {
             last_turn: shared.clock().now(),
             next_warning: Time::ZERO,
             group_renewal: Renewal::default(),
+            declared: None,
             shared,
             out: Outbox::new(),
             buffer: vec![0; DATAGRAM_BYTES_MAX],
@@ -151,14 +154,20 @@ impl<W: WakeUp> Turn<W> {
             self.shared.trace(Direction::In, from, bytes);
         }
 
-        // A load balancer that keeps the source port would look like an address of this member (rule D12).
+        // Only the driver can tell the host's addresses from a load balancer that sends a Join back (rule D12).
         let driver = self.shared.lock();
-        let is_own = from != driver.node().addr() && driver.node().has_sent(&self.buffer[..len]);
-        if is_own && self.shared.open_socket().is_some_and(|socket| socket.is_imitated_by(from)) {
-            return;
-        }
+        let is_own_source = self.declared != Some(from)
+            && driver.node().has_sent(&self.buffer[..len])
+            && self
+                .shared
+                .open_socket()
+                .is_some_and(|socket| socket.has_source(from, driver.runtime().is_some()));
+        let declaration = is_own_source.then(|| {
+            self.declared = Some(from);
+            Event::Command(Command::DeclareAddress(from.ip()))
+        });
 
-        let events = datagrams().map(|bytes| Event::Datagram { from, bytes });
+        let events = declaration.into_iter().chain(datagrams().map(|bytes| Event::Datagram { from, bytes }));
         self.shared.step(driver, events, &mut self.out);
     }
 

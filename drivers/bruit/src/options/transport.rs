@@ -1,10 +1,12 @@
 //! The choice between UDP, TCP and TLS.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
 
 use super::choices::Naming;
+use crate::error::StartError;
 
 /// How the datagrams of a member travel: over UDP, which is the default, over TCP, or over mutual TLS.
 ///
@@ -60,10 +62,28 @@ impl Transport {
         }
     }
 
+    /// Returns whether the member has a certificate.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_tls(&self) -> bool {
+        self.accepts(Protocol::Tls)
+    }
+
     /// Returns whether every peer needs a certificate.
     #[must_use]
     pub fn is_tls_only(&self) -> bool {
         (self.sent, self.also_accepted) == (Protocol::Tls, None)
+    }
+
+    /// Checks that a member without keys is out of the reach of other hosts, unless they need a certificate.
+    /// `addrs` are its bound address, its advertised address and its multicast group.
+    ///
+    /// # Errors
+    /// One of the addresses is not a loopback address.
+    #[doc(hidden)]
+    pub fn check_without_keys(&self, addrs: [Option<SocketAddr>; 3]) -> Result<(), StartError> {
+        let exposed = addrs.into_iter().flatten().find(|addr| !addr.ip().to_canonical().is_loopback());
+        exposed.filter(|_| !self.is_tls_only()).map_or(Ok(()), |addr| Err(StartError::Unprotected { addr }))
     }
 
     pub(crate) fn accepts(&self, protocol: Protocol) -> bool {

@@ -61,11 +61,7 @@ impl Setup {
             });
         }
 
-        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-        for name in names.filter(|name| options::is_unknown_variable(name)) {
-            tracing::warn!(target: "bruit::driver", "the environment variable {name} has no effect: it matches no option");
-        }
-
+        options::check_environment().map_err(StartError::Variable)?;
         let setup = Self::from_variables(layers, defaults, &|name| std::env::var_os(name))?;
         for warning in &setup.env.spelling.warnings {
             tracing::warn!(target: "bruit::driver", "{warning}");

@@ -10,6 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::base::waiters::Topic;
 use crate::driver::IfBlocked;
+use crate::driver::{Driver, FETCH_WAIT};
 use crate::error::StartError;
 use crate::handle::turn::Turn;
 use crate::platform::runtime::Runtime;
@@ -18,7 +19,7 @@ use crate::setup::{self, BindTarget, Opened, Setup};
 use crate::tokio::event_loop::{EventLoop, Receivers};
 use crate::tokio::handle::Bruit;
 use crate::tokio::notices::Notices;
-use crate::tokio::wake::{Executor, TaskWakeUp, until};
+use crate::tokio::wake::{Executor, TaskWakeUp, until, wait};
 use crate::tokio::{runtime, stopping};
 
 /// Configures and starts a node.
@@ -52,7 +53,8 @@ impl Bruit {
     ///
     /// # Errors
     ///
-    /// Fails if the address cannot be bound or a setting is out of range.
+    /// Fails if the address cannot be bound or a setting is out of range. The node has no key, so the address must
+    /// be loopback. For any other, use [`builder`](Self::builder) with [`Builder::keyring`].
     ///
     /// # Panics
     ///
@@ -84,6 +86,9 @@ impl Builder {
 
     /// Starts the node, joins the cluster, and waits until the node has checked that its name is free.
     ///
+    /// If a synced member responds, this also waits for its KV keys and the member maps, for at most 10 s. After
+    /// that, it logs a warning, and [`Kv::complete`](super::Kv::complete) waits for the rest.
+    ///
     /// The node keeps trying its seeds in the background, so this also succeeds if none responds. Use
     /// [`Bruit::readiness`] to learn when the member has joined and is in sync.
     ///
@@ -95,10 +100,10 @@ impl Builder {
         self.setup.check_voters()?;
 
         let seeds = self.setup.contacts();
+        let has_seeds = !seeds.is_empty() || self.setup.peers_file.is_some();
         let target = self.setup.connect_target();
         let (bruit, _) = self.start_at(target).await?;
 
-        let has_seeds = !seeds.is_empty();
         bruit.join(seeds).map_err(StartError::Join)?;
         until(&bruit.shared, Topic::Status, has_started).await;
         start_result(&bruit.shared.lock())?;
@@ -106,6 +111,10 @@ impl Builder {
         if has_seeds {
             bruit.joined(JOIN_WAIT).await;
         }
+
+        bruit.shared.lock().begin_fetch_wait();
+        wait(&bruit.shared, Topic::Status, FETCH_WAIT, Driver::has_fetched_data).await;
+        bruit.shared.end_fetch_wait();
         Ok(bruit)
     }
 

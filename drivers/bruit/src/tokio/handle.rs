@@ -91,7 +91,8 @@ impl Bruit {
     /// Leaves the cluster gracefully and stops the node.
     ///
     /// Notifies the other members and waits up to `within` for acknowledgements. Returns whether enough
-    /// members (`membership.leave_acks`) acknowledged the leave.
+    /// members (`membership.leave_acks`) acknowledged the leave, and this member's last broadcasts and map writes
+    /// were handed over.
     ///
     /// Open [shard sets](Self::shards) are drained first, for at most three quarters of `within`. The limits
     /// below apply to the remaining time, and a shard that has not moved by then is lost like a lock.

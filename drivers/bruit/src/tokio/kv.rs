@@ -1,9 +1,11 @@
 //! The handle to the KV store.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::waiters::Topic;
+use crate::driver::FLUSH_WAIT;
 use crate::handle::shared::Shared;
 use crate::tokio::follow::KvWatch;
 use crate::tokio::wake::{TaskWakeUp, wait};
@@ -23,7 +25,7 @@ use crate::tokio::wake::{TaskWakeUp, wait};
 /// # use bruit::data::{KvUpdate, Write};
 /// # use bruit::tokio::Bruit;
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// # let (bruit, _notices) = Bruit::bind("0.0.0.0:7000", "web-1", Config::lan("shop")).await?;
+/// # let (bruit, _notices) = Bruit::bind("127.0.0.1:7000", "web-1", Config::lan("shop")).await?;
 /// let kv = bruit.kv();
 /// kv.put("flags/dark-mode", "on")?;
 /// kv.complete(Duration::from_secs(10)).await; // wait for the initial sync
@@ -64,6 +66,21 @@ impl Kv {
     #[doc(alias = "initial sync")]
     pub async fn complete(&self, within: Duration) -> bool {
         wait(&self.shared, Topic::Kv, within, |driver| driver.node().kv().is_complete()).await
+    }
+
+    /// Waits until this member's disk has all writes so far, so that they survive its crash.
+    ///
+    /// Without a flush, a write is stored after `store.persist_after`. Concurrent flushes share one disk write. A
+    /// member without a state directory returns immediately. The call does not wait for other members.
+    ///
+    /// # Errors
+    /// The disk has failed or has not responded within 8 s, or the member has stopped. The writes stay visible, and
+    /// may be stored later.
+    #[doc(alias = "fsync")]
+    pub async fn flush(&self) -> io::Result<()> {
+        let flush = self.shared.start_flush()?;
+        wait(&self.shared, Topic::KvStored, FLUSH_WAIT, |driver| driver.has_flush_ended(flush)).await;
+        self.shared.lock().flush_result(flush)
     }
 
     kv_methods!();

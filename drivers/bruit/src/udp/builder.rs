@@ -10,6 +10,7 @@ use mio::net::UdpSocket;
 use mio::{Interest, Poll, Token, Waker};
 
 use crate::base::waiters::Topic;
+use crate::driver::{Driver, FETCH_WAIT};
 use crate::error::StartError;
 use crate::handle::turn::Turn;
 use crate::host::{App, Host};
@@ -51,7 +52,8 @@ impl Bruit {
     ///
     /// # Errors
     ///
-    /// Fails if the address cannot be bound or a setting is out of range.
+    /// Fails if the address cannot be bound or a setting is out of range. The node has no key, so the address must
+    /// be loopback. For any other, use [`builder`](Self::builder) with [`Builder::keyring`].
     pub fn bind(
         addr: impl ToString,
         name: impl Into<String>,
@@ -80,6 +82,9 @@ impl Builder {
 
     /// Starts the node, joins the cluster, and waits until the node has checked that its name is free.
     ///
+    /// If a synced member responds, this also waits for its KV keys and the member maps, for at most 10 s. After
+    /// that, it logs a warning, and [`Kv::complete`](super::Kv::complete) waits for the rest.
+    ///
     /// The node keeps trying its seeds in the background, so this also succeeds if none responds. Use
     /// [`Bruit::readiness`] to learn when the member has joined and is in sync.
     ///
@@ -91,16 +96,20 @@ impl Builder {
         self.setup.check_voters()?;
 
         let seeds = self.setup.contacts();
+        let has_seeds = !seeds.is_empty() || self.setup.peers_file.is_some();
         let target = self.setup.connect_target();
         let (bruit, _) = self.start_at(&target)?;
 
-        let has_seeds = !seeds.is_empty();
         bruit.join(seeds).map_err(StartError::Join)?;
         start_result(&wait(&bruit.shared, Topic::Status, Duration::MAX, has_started))?;
 
         if has_seeds {
             _ = bruit.joined(JOIN_WAIT);
         }
+
+        bruit.shared.lock().begin_fetch_wait();
+        drop(wait(&bruit.shared, Topic::Status, FETCH_WAIT, Driver::has_fetched_data));
+        bruit.shared.end_fetch_wait();
         Ok(bruit)
     }
 

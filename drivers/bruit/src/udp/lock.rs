@@ -25,7 +25,7 @@ use crate::udp::wake::{ThreadWakeUp, wait};
 /// # use bruit::{Bruit, Config};
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # fn step(token: u64) {}
-/// # let (bruit, _notices) = Bruit::bind("0.0.0.0:7000", "web-1", Config::lan("shop"))?;
+/// # let (bruit, _notices) = Bruit::bind("127.0.0.1:7000", "web-1", Config::lan("shop"))?;
 /// let lock = bruit.acquire("report", Duration::from_secs(60))?;
 /// while let Some(token) = lock.token() {
 ///     step(token); // the storage must reject lower fencing tokens

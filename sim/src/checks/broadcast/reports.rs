@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bruit_core::{Answer, MessageId, NodeId, Notice, Time, broadcast::Reached};
+use bruit_core::{Answer, MemberState, MessageId, NodeId, Notice, Time, broadcast::Reached};
 
 use crate::base::Index;
 use crate::checks::Exemption;
@@ -29,6 +29,9 @@ pub(crate) struct Reports {
 struct OpenReport {
     /// The members that the origin considered alive when it submitted the message.
     members: Vec<NodeId>,
+    /// Whether the origin considered a member down at that time.
+    has_down_member: bool,
+    has_majority: bool,
     deadline: Time,
 }
 
@@ -60,7 +63,13 @@ impl Reports {
         if let Some(within) = cx.messages.pending_broadcast(node).and_then(|(asked, _)| asked.report)
             && !self.completed.contains(&(node, id))
         {
-            let open = || OpenReport { members: cx.nodes.live(node), deadline: cx.at + within };
+            let is_down = |other| cx.nodes.shown(node, cx.world.id(other)) == Some(MemberState::Down);
+            let open = || OpenReport {
+                members: cx.nodes.live(node),
+                has_down_member: cx.world.indices().any(is_down),
+                has_majority: false,
+                deadline: cx.at + within,
+            };
             self.open.entry((node, id)).or_insert_with(open);
         }
     }
@@ -72,7 +81,8 @@ impl Reports {
         reached: &Reached,
         cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
-        let Some(OpenReport { members, .. }) = self.open.get(&(node, id)) else {
+        let Some(OpenReport { members, has_down_member, has_majority, .. }) = self.open.get(&(node, id))
+        else {
             if cx.is_excused(Exemption::ResumedSnapshot.when(self.resumed.contains_key(&node))) {
                 return Ok(());
             }
@@ -80,6 +90,13 @@ impl Reports {
         };
 
         cx.count_evaluation();
+        if matches!(reached, Reached::All { .. }) && !has_majority {
+            return cx.fail(node, format!("reported {reached:?} for {id}, but no majority before"));
+        }
+        if *reached == Reached::Majority && *has_down_member && members.len() == 1 {
+            return cx.fail(node, format!("reported a majority for {id}, although it may be isolated"));
+        }
+
         let is_wrong = |missing: &[NodeId]| match reached {
             Reached::Majority => missing.len() * 2 >= members.len(),
             Reached::All { without } => missing.iter().any(|member| !without.contains(member)),
@@ -117,7 +134,9 @@ impl Check<CheckContext<'_>> for Reports {
                 // A report may start and complete before the broadcast command returns.
                 self.open(node, *id, cx);
                 self.check(node, *id, reached, cx)?;
-                if *reached != Reached::Majority {
+                if *reached == Reached::Majority {
+                    self.open.entry((node, *id)).and_modify(|open| open.has_majority = true);
+                } else {
                     self.open.remove(&(node, *id));
                     self.completed.insert((node, *id));
                 }
@@ -175,6 +194,13 @@ mod tests {
     #[test]
     fn false_report_of_delivery_to_all_members_is_detected() {
         let all = |without: &[u64]| Reached::All { without: without.iter().copied().map(NodeId).collect() };
+        reports(&mut reported(), all(&[3])).assert_violation("no majority before");
+
+        let reported = || {
+            let mut history = reported();
+            reports(&mut history, Reached::Majority);
+            history
+        };
         reports(&mut reported(), all(&[])).assert_violation("[NodeId(3)] of 3 have not received it");
         reports(&mut reported(), all(&[3])).assert_passes();
         reports(reported().delivers_message(2, FIRST, b"a"), all(&[])).assert_passes();

@@ -1,11 +1,12 @@
 //! CK7: a node restored from a member's disk has every KV value and delete that is older than
-//! `store.persist_after` (rule D14).
+//! `store.persist_after` (rule D14). A value with a TTL returns until that has passed (rule D11).
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::kv::{Cursor, Keys};
-use bruit_core::{Boot, Node, Notice, Slot, Time, Version};
+use bruit_core::wire::{KvChanges, KvEntries};
+use bruit_core::{Boot, Command, Event, Node, Notice, Slot, Time, Version};
 
 use crate::base::Index;
 use crate::checks::Exemption;
@@ -15,6 +16,10 @@ use crate::kernel::{Check, Happening, Memory, Violation};
 /// The minimum time between two checks of one disk. Each check restores a node, which costs as much as a
 /// process start.
 const RESTORE_INTERVAL: Duration = Duration::from_secs(4);
+/// A value with a shorter TTL may expire before the restart.
+const LIFE_MIN: Duration = Duration::from_secs(2);
+/// A downtime that outlasts the TTLs of all plans.
+const DOWNTIME: Duration = Duration::from_secs(100 * 24 * 3_600);
 
 /// Checks that KV writes reach the disk in time (CK7). The check notes a member's changes so far, waits for
 /// `persist_after`, and then looks for those changes in a node restored from the member's disk.
@@ -31,6 +36,8 @@ struct DiskState {
     pending_writes: Vec<(Slot, u64)>,
     /// The reason why the process did not start from its current disk content.
     exemption: Option<Exemption>,
+    /// Whether the wall clock was set, so that the TTLs in the files count from different clocks.
+    has_set_clock: bool,
 }
 
 impl DiskState {
@@ -48,7 +55,7 @@ impl DiskState {
             {
                 self.checkpoint = None;
                 self.next_checkpoint = now + RESTORE_INTERVAL;
-                return cx.unless(self.exemption, |cx| verify(index, node, cursor, cx));
+                return cx.unless(self.exemption, |cx| verify(index, node, cursor, self.has_set_clock, cx));
             }
             _ => {}
         }
@@ -56,7 +63,7 @@ impl DiskState {
     }
 }
 
-/// Returns the values without a TTL. A restored node hides values with a TTL until a member confirms them.
+/// Returns the values without a TTL. A restored node hides the others until its initial sync has ended.
 fn versions_without_ttl(kv: Keys<'_>) -> BTreeMap<String, Version> {
     kv.list("")
         .filter(|entry| entry.life.is_none())
@@ -64,23 +71,89 @@ fn versions_without_ttl(kv: Keys<'_>) -> BTreeMap<String, Version> {
         .collect()
 }
 
-fn verify(index: Index, node: &Node, cursor: Cursor, cx: &CheckContext<'_>) -> Result<(), Violation> {
-    let (Some(disk), Ok(changes)) = (cx.nodes.disk(index), node.kv().changes("", cursor)) else {
-        return Ok(());
-    };
-
-    let mut boot = Boot::new(node.id(), "restored", bruit_core::virtual_addr(1), 1, [0; 32]);
+/// Creates a node from the KV files of a disk, with this wall clock.
+fn restore(
+    index: Index,
+    disk: &[(Slot, Vec<u8>)],
+    wall_clock: u64,
+    cx: &CheckContext<'_>,
+) -> Result<Node, Violation> {
+    let mut boot =
+        Boot::new(cx.world.id(index), "restored", bruit_core::virtual_addr(1), wall_clock, [0; 32]);
     let is_kv = |slot| matches!(slot, Slot::Kv | Slot::KvRecent | Slot::KvLatest);
     boot.restore(|slot| {
         disk.iter()
             .find(|(stored_slot, _)| *stored_slot == slot && is_kv(slot))
             .map(|(_, bytes)| bytes.clone())
     });
-    let restored = Node::new(boot, cx.config.clone(), Time::ZERO)
-        .map_err(|error| cx.violation(index, format!("disk cannot be restored: {error}")))?;
+    Node::new(boot, cx.config.clone(), Time::ZERO)
+        .map_err(|error| cx.violation(index, format!("disk cannot be restored: {error}")))
+}
+
+/// Returns the latest wall clock that a KV file records.
+fn written_at(disk: &[(Slot, Vec<u8>)]) -> Option<u64> {
+    let clock = |(slot, bytes): &(Slot, Vec<u8>)| {
+        if *slot == Slot::Kv {
+            KvEntries::read(bytes).ok()?.written_at
+        } else if matches!(slot, Slot::KvRecent | Slot::KvLatest) {
+            KvChanges::read(bytes).ok()?.entries.written_at
+        } else {
+            None
+        }
+    };
+    disk.iter().filter_map(clock).max()
+}
+
+/// Checks that the values with a TTL return after an immediate restart, and not after a long downtime.
+fn verify_ttls(
+    index: Index,
+    node: &Node,
+    disk: &[(Slot, Vec<u8>)],
+    recent: &BTreeSet<&str>,
+    cx: &CheckContext<'_>,
+) -> Result<(), Violation> {
+    let is_lasting = |life| (LIFE_MIN..DOWNTIME / 2).contains(&life);
+    let mut values =
+        node.kv().list("").filter(|it| it.life.is_some_and(is_lasting) && !recent.contains(&*it.key));
+    let Some(first) = values.next() else { return Ok(()) };
+
+    let restart_after = |downtime: Duration| {
+        let wall_clock = written_at(disk).unwrap_or(1) + downtime.as_secs() * 1_000_000_000;
+        let mut restarted = restore(index, disk, wall_clock, cx)?;
+        for command in [Command::NewCluster, Command::Join { seeds: Vec::new() }] {
+            restarted.handle(Event::Command(command), Time::ZERO);
+        }
+        Ok::<_, Violation>(restarted)
+    };
+
+    if restart_after(DOWNTIME)?.kv().get(&first.key).is_some() {
+        return cx.fail(index, format!("{} would return after its TTL", first.key));
+    }
+    let restarted = restart_after(Duration::ZERO)?;
+    match [first].into_iter().chain(values).find(|value| restarted.kv().get(&value.key).is_none()) {
+        Some(value) => cx.fail(index, format!("{} would not survive a restart within its TTL", value.key)),
+        None => Ok(()),
+    }
+}
+
+fn verify(
+    index: Index,
+    node: &Node,
+    cursor: Cursor,
+    has_set_clock: bool,
+    cx: &CheckContext<'_>,
+) -> Result<(), Violation> {
+    let (Some(disk), Ok(changes)) = (cx.nodes.disk(index), node.kv().changes("", cursor)) else {
+        return Ok(());
+    };
 
     cx.count_evaluation();
     let recent: BTreeSet<&str> = changes.iter().map(|change| &*change.key).collect();
+    if !has_set_clock {
+        verify_ttls(index, node, &disk, &recent, cx)?;
+    }
+
+    let restored = restore(index, &disk, 1, cx)?;
     let live = versions_without_ttl(node.kv());
     let stored = versions_without_ttl(restored.kv());
     let differs = |key: &&String| !recent.contains(key.as_str()) && live.get(*key) != stored.get(*key);
@@ -117,6 +190,7 @@ impl Check<CheckContext<'_>> for Durability {
                     .entry(node)
                     .and_modify(|process| process.pending_writes.retain(|write| *write != (slot, serial)));
             }
+            Happening::ClockSet { node, .. } => self.0.entry(node).or_default().has_set_clock = true,
             Happening::Crashed { node } => _ = self.0.remove(&node),
             Happening::Restarted { node, memory: Memory::StaleDisk } => {
                 self.0.entry(node).or_default().exemption = Some(Exemption::RestoredBackup);
@@ -156,5 +230,18 @@ mod tests {
         let later = Duration::from_secs(2);
         node_state.handle(Event::Tick, Time::ZERO + later);
         history.after(later).sets_node(0, node_state).assert_violation("absent on disk");
+    }
+
+    #[test]
+    fn value_with_a_ttl_that_a_restart_would_lose_is_detected() {
+        let mut node_state = node(1, 1, config());
+        let write = Write::put("k", "v").ttl(Duration::from_secs(60));
+        node_state.handle(Event::Command(Command::Kv(vec![write])), Time::ZERO);
+        let mut history = Fixture::new(1, "CK7");
+        history.notices(0, &Notice::KvChanged).sets_node(0, node_state.clone());
+
+        let later = Duration::from_secs(2);
+        node_state.handle(Event::Tick, Time::ZERO + later);
+        history.after(later).sets_node(0, node_state).assert_violation("would not survive a restart");
     }
 }

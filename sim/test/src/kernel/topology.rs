@@ -73,7 +73,8 @@ impl<P: Process> Sim<P> {
         self.applied.slips += 1;
         self.hash_operation(18, index);
         let addr = self.cluster.addr(index);
-        self.observe(&Happening::Moved { node: index, addr })
+        self.observe(&Happening::Moved { node: index, addr })?;
+        self.declare_addresses(index)
     }
 
     /// Puts a process behind a NAT, without notifying the process.

@@ -1,6 +1,6 @@
 //! What each built-in check of `bruit-sim` promises. A report shows this beside the id of the check.
 
-const PROMISES: [(&str, &str); 82] = [
+const PROMISES: [(&str, &str); 83] = [
     ("CS2", "every datagram is accounted for"),
     ("CS3", "no datagram arrives too early"),
     ("CS5", "a stopped process does nothing"),
@@ -37,6 +37,7 @@ const PROMISES: [(&str, &str); 82] = [
     ("CB10", "traffic ends after the last broadcast"),
     ("CB11", "delivery reports are accurate"),
     ("CB12", "query responses arrive only once"),
+    ("CB13", "a leave hands over its broadcasts"),
     ("CK1", "member map replicas converge"),
     ("CK2", "maps contain only written values"),
     ("CK3", "map watchers miss no change"),

@@ -72,6 +72,7 @@ async fn main() -> Result<()> {
 async fn start_member(member: u8, directory: &Path) -> Result<Bruit> {
     let remote = |member| SocketAddr::from((network::remote_address(member), PORT));
     let builder = Builder::new(format!("m{member}"), Config::lan("regions"))
+        .keys("unsealed".parse()?)
         .bind(SocketAddr::from((network::local_address(member), PORT)))
         .advertise(remote(member))
         .seeds(MEMBERS.map(remote))

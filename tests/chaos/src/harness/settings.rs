@@ -43,6 +43,8 @@ impl Settings {
     pub(super) fn configure(self, context: &Context, agent: &mut Command) {
         if self.is_encrypted {
             agent.arg("--keyring").arg(context.dir.join(KEY_FILE));
+        } else {
+            agent.env("BRUIT_KEYRING_TEXT", "unsealed");
         }
         if self.lease_term.is_some() {
             agent.arg("--config").arg(context.dir.join(CONFIG_FILE));

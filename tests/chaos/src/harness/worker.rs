@@ -48,6 +48,8 @@ pub(super) fn run(options: &WorkerOptions) -> Result<(), Box<dyn std::error::Err
         .state_dir(dir.join(format!("{agent}.{STATE}")));
     if dir.join(KEY_FILE).exists() {
         builder = builder.keyring(dir.join(KEY_FILE));
+    } else {
+        builder = builder.keys("unsealed".parse()?);
     }
     let (bruit, notices) = builder.start(options.bind)?;
     let shards = bruit.shards(ShardSet::new(audit::SET, SHARDS))?;

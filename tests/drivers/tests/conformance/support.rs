@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bruit::coordination::RosterChange;
+use bruit::core::broadcast::FirstPhase;
 use bruit::core::wire::Kind as MessageKind;
 use bruit::diagnostics::{Answer, Command, DriverStats, Stats, Status, Traced};
 use bruit::errors::{AdminError, JoinError, RecvError, Rejected, StartError};
@@ -126,7 +127,17 @@ macro_rules! builder {
 }
 
 impl DriverKind {
-    pub(crate) fn start_at(self, addr: &str, name: &str, options: Options) -> Result<Node, StartError> {
+    pub(crate) fn start_at(self, addr: &str, name: &str, mut options: Options) -> Result<Node, StartError> {
+        let leaves_loopback = !addr.starts_with("127.")
+            || options.multicast.is_some()
+            || options
+                .broadcast
+                .as_ref()
+                .is_some_and(|settings| matches!(settings.first, FirstPhase::Multicast { .. }));
+        if leaves_loopback && options.keys.is_none() {
+            options.keys = Some(Keys::Given("unsealed".parse().expect("a valid key file")));
+        }
+
         let runtime = match self {
             Self::Udp => {
                 let (bruit, notices) = builder!(udp, name, options).start(addr)?;

@@ -180,7 +180,7 @@ fn write_waits_until_the_generation_is_stored() {
     cluster.force(1, &[1]);
 
     let result = cluster.execute(1, Command::Register(RegisterRequest::put("key", "early")));
-    assert_eq!(result, unavailable(RegisterState::NoLeader));
+    assert_eq!(result, unavailable(NoLeader));
 
     let write = cluster.lan.stored.iter().rfind(|(_, slot, ..)| *slot == Slot::Roster);
     let serial = write.expect("the roster was written").2;

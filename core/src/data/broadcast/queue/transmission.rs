@@ -9,6 +9,7 @@ use crate::base::id::NodeId;
 use crate::base::limits::FRAGMENT_BYTES;
 use crate::base::time::Time;
 use crate::data::broadcast::log::cache::{Cache, Cached, Handle};
+use crate::data::broadcast::store_payload::encode_age;
 use crate::transport::congestion::INITIAL_WINDOW_BYTES;
 use crate::transport::congestion::Path;
 use crate::wire::{
@@ -160,7 +161,9 @@ impl Transmission {
             }
             task @ (ForwardTask::Relay { .. } | ForwardTask::Push { .. } | ForwardTask::Collect) => task,
         };
-        let publish = |content| Publish { id, hops: cached.hops.saturating_add(1), errand: task, content };
+        let age = if cached.id.is_broadcast() { None } else { encode_age(cached.age(now)) };
+        let hops = age.unwrap_or_else(|| cached.hops.saturating_add(1));
+        let publish = |content| Publish { id, hops, errand: task, content };
 
         let item = cached.item();
         if self.fragment_mask == 0 {

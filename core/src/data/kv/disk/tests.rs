@@ -412,3 +412,30 @@ fn idle_member_keeps_recent_changes_without_rewriting_the_table() {
     assert_eq!(values(&host.restored()).len(), 260);
     assert!(host.written < 1 << 20, "{} bytes for ten keys", host.written);
 }
+
+#[test]
+fn flush_is_reported_only_once_a_restart_restores_its_writes() {
+    let mut host = Host::new(config());
+    let mut rng = Rng::new([1; 32], Stream::Kv);
+    let mut flushes: Vec<(u64, String)> = Vec::new();
+
+    for number in 0..600 {
+        let key = format!("{number}");
+        host.write(Vec::from([Write::put(key.as_str(), [7; 1_000])]));
+        host.handle(Event::Command(Command::FlushKv));
+        flushes.push((number + 1, key));
+        assert!(!host.node.kv().is_stored(number + 1));
+
+        let slots: Vec<Slot> = host.pending.keys().copied().collect();
+        if let Some((slot, serial)) = slots.get(rng.below(4)).and_then(|slot| host.sync(*slot)) {
+            host.handle(Event::Stored { slot, serial });
+            let restored = host.restored();
+            for (_, key) in flushes.extract_if(.., |(flush, _)| host.node.kv().is_stored(*flush)) {
+                assert!(restored.kv().get(&key).is_some(), "{key} is confirmed, but not on the disk");
+            }
+        }
+    }
+
+    host.sync_all();
+    assert!(host.node.kv().is_stored(600), "no flush waits for the timer");
+}

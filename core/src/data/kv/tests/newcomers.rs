@@ -286,6 +286,7 @@ fn wait_beside_alias(alias: [u8; 4], port: u16) -> Option<SyncWait> {
     lan.nat.insert(1, alias);
     lan.spawn(2, addr(2), [addr(1)].into(), &config());
     lan.spawn(1, addr(1), [alias, addr(2)].into(), &config());
+    lan.command(1, Command::DeclareAddress([10, 0, 0, 99].into()));
     lan.run(5_000);
 
     // A new lookup replaces the addresses, but not what is known about them.
@@ -300,4 +301,7 @@ fn a_seed_is_the_members_own_only_if_its_join_returns_from_that_address_and_port
         assert_eq!(wait_beside_alias(ip, 7), Some(SyncWait::OtherMembers));
         assert_eq!(wait_beside_alias(ip, 8), Some(SyncWait::SilentSeed { seed: (ip, 8).into() }));
     }
+
+    let undeclared = [10, 0, 0, 98];
+    assert_eq!(wait_beside_alias(undeclared, 7), Some(SyncWait::SilentSeed { seed: (undeclared, 7).into() }));
 }

@@ -52,7 +52,7 @@ fn map_makes_its_reader_request_the_missing_record_of_a_restarted_owner() {
 
 // Rule D17.
 #[test]
-fn application_is_notified_when_a_restored_map_becomes_current() {
+fn restored_value_is_current_only_once_the_new_process_has_written_it() {
     let mut lan = ready();
     lan.dropped_kinds = std::vec![Kind::Publish];
     lan.start(boot(2, 1 << 40).with_slots([saved_map(&lan)]), &config());
@@ -63,7 +63,14 @@ fn application_is_notified_when_a_restored_map_becomes_current() {
     lan.dropped_kinds.clear();
     lan.notices.clear();
     lan.run(10_000);
-    assert_eq!((current(&lan), lan.nodes[&1].store().cursor()), (std::vec!["ready".into()], cursor));
+    assert_eq!((current(&lan), lan.nodes[&1].store().cursor()), (std::vec![], cursor));
+    let restored = lan.nodes[&1].store().get(NodeId(2), "ready").expect("`get` keeps it").bytes.to_vec();
+    assert_eq!(lan.nodes[&2].store().current(NodeId(2), "").count(), 0);
+
+    lan.notices.clear();
+    lan.command(2, Command::WriteIfChanged(std::vec![Write::put("ready", restored)]));
+    lan.run(1_000);
+    assert_eq!(current(&lan), ["ready"]);
     assert!(lan.notices.contains(&(1, Notice::StoreChanged)));
 }
 

@@ -42,7 +42,11 @@ impl Membership {
     fn possible_addrs(&self, id: NodeId) -> Vec<SocketAddr> {
         let table = &self.members.table;
         let is_vacant = |addr: &SocketAddr| table.live_entries().all(|entry| entry.addr() != Some(*addr));
-        let seeds = self.join_targets.others(self.members.local.addr).map(|seed| seed.addr).filter(is_vacant);
+        let seeds = self
+            .join_targets
+            .others(self.members.local.configured_addr())
+            .map(|seed| seed.addr)
+            .filter(is_vacant);
         let known = table.get(id).and_then(Entry::send_addr).into_iter().chain(self.hints.addr_of(id));
 
         let mut addrs = Vec::new();

@@ -107,16 +107,16 @@ impl Membership {
             return self.contact_silent_seeds(cx);
         }
 
-        let failures = self.join_targets.failures(self.members.local.addr, cx.now);
+        let failures = self.join_targets.failures(self.members.local.configured_addr(), cx.now);
         for failure in failures {
             cx.out.notify(failure);
         }
 
-        let join_targets: Vec<_> = self.join_targets.others(self.members.local.addr).collect();
+        let join_targets: Vec<_> = self.join_targets.others(self.members.local.configured_addr()).collect();
         for join_target in &join_targets {
             self.send_join(join_target.addr, join_target.cookie, cx);
         }
-        if !self.join_targets.has_no_target_except(self.members.local.addr) {
+        if !self.join_targets.has_no_target_except(self.members.local.configured_addr()) {
             self.members.deadlines.arm(Timer::Join, cx.now + cx.config.membership.join_interval, cx.now);
         }
     }
@@ -128,7 +128,7 @@ impl Membership {
     pub(in crate::membership::swim) fn repeat_joins_soon(&mut self, cx: &Ctx<'_>) {
         self.join_targets.repeat_delay = cx.config.membership.join_interval / FIRST_REPEAT_DIVISOR;
 
-        let seeds = self.join_targets.seeds_and_peers(self.members.local.addr).count();
+        let seeds = self.join_targets.seeds_and_peers(self.members.local.configured_addr()).count();
         if (1..=REPEATED_SEEDS_MAX).contains(&seeds) {
             self.members.deadlines.arm(Timer::JoinRepeat, cx.now + self.join_targets.repeat_delay, cx.now);
         }
@@ -149,7 +149,7 @@ impl Membership {
 
         let unanswered: Vec<_> = self
             .join_targets
-            .others(self.members.local.addr)
+            .others(self.members.local.configured_addr())
             .filter(|target| is_joining && is_unanswered(target))
             .collect();
         for target in &unanswered {
@@ -179,7 +179,7 @@ impl Membership {
 
     /// Returns the seeds at which no live member has answered a Join, although one might.
     pub(in crate::membership::swim) fn silent_seeds(&self) -> impl Iterator<Item = JoinTarget> {
-        self.join_targets.others(self.members.local.addr).filter(|seed| {
+        self.join_targets.others(self.members.local.configured_addr()).filter(|seed| {
             let has_answered = self.members.table.get(seed.member).is_some_and(Entry::is_live);
             !has_answered && !seed.is_other_cluster && !is_multicast_or_broadcast(seed.addr.ip())
         })
@@ -191,7 +191,7 @@ impl Membership {
             return;
         }
 
-        let local = self.members.local.addr;
+        let local = self.members.local.configured_addr();
         if self.members.phase == Phase::Waiting {
             for addr in addrs {
                 self.send_join(*addr, 0, cx);
@@ -408,7 +408,8 @@ impl Membership {
     /// If this node does not know its own address, asks a joiner for it, because the seeds may be dead (rule
     /// A6).
     fn learn_address_from(&mut self, joiner: SocketAddr, cx: &mut Ctx<'_>) {
-        if self.members.needs_address_for(joiner)
+        let is_unsure = self.members.local.has_guessed_addr && !joiner.ip().is_loopback();
+        if (is_unsure || self.members.needs_address_for(joiner))
             && self.join_targets.add_seeds(&[joiner], Field::Seeds).is_ok()
         {
             self.send_join(joiner, 0, cx);
@@ -477,7 +478,8 @@ impl Membership {
         let was_asked = is_new
             && (self.join_targets.take_awaits_join_echo(from)
                 || self.join_targets.accept_multicast_responder(from));
-        let omitted_learned_addr = was_asked && self.omits_learned_addr(from);
+        let omitted_learned_addr =
+            was_asked && self.omits_learned_addr(from) && !self.members.local.has_guessed_addr;
         let omitted_configured_addr = was_asked && self.omits_configured_addr(from);
         if was_asked {
             self.join_targets.update(from, |join_target| {
@@ -492,11 +494,20 @@ impl Membership {
             return;
         }
 
+        if source.sender != self.members.local.id {
+            self.review_guessed_addr(seen, cx);
+        }
+
+        // A load balancer that forwards from its own address appears as both ends.
+        let is_balancer =
+            seen == from && !self.join_targets.own.contains(seen, self.members.local.configured_addr());
+
         // Do not adopt a loopback address from this node's own echo, because other hosts cannot reach it.
         let is_own_loopback = source.sender == self.members.local.id && seen.ip().is_loopback();
         if (omitted_learned_addr || self.members.needs_address_for(seen))
             && is_reachable(seen)
             && !is_own_loopback
+            && !is_balancer
         {
             if seen != self.members.local.addr {
                 self.members.adopt_address(seen, cx);
@@ -607,7 +618,7 @@ impl Membership {
             .unwrap_or(source.from)
     }
 
-    /// Returns whether a Join to `to` omits the learned address, because earlier Joins got no response.
+    /// Returns whether a Join to `to` omits the learned address, because it is a guess, or earlier Joins got no response.
     ///
     /// An isolated node contacts one address at a time, so it adds up the unanswered Joins of all its join
     /// targets. A node with live peers still includes its address in every second Join, and in all Joins to
@@ -615,6 +626,9 @@ impl Membership {
     fn omits_learned_addr(&self, to: SocketAddr) -> bool {
         if !self.members.local.has_learned_addr {
             return false;
+        }
+        if self.members.local.has_guessed_addr {
+            return true;
         }
 
         let is_isolated = self.join_targets.joined && self.members.cluster_size() <= 1;

@@ -1,14 +1,15 @@
 //! The seeds that are addresses of this process, and for which it therefore does not wait (rule D12).
 //!
 //! A datagram to a local address has that address and the listening port as its source. So can one that a
-//! load balancer sends back, but only the driver knows the host's addresses, and it drops such a datagram.
+//! load balancer sends back, so the address must also be loopback, or declared as this host's.
 
 use alloc::vec::Vec;
-use core::net::SocketAddr;
+use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::command::Answer;
 use crate::base::backoff::Backoff;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -21,8 +22,12 @@ use crate::wire::Record;
 /// never end.
 const TEST_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
+const DECLARED_ADDRS_MAX: usize = 64;
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::membership::swim) struct OwnSeeds {
+    /// The addresses that the event loop has declared as this host's, the latest first.
+    declared: Vec<IpAddr>,
     addrs: Vec<SocketAddr>,
     /// The address that this node advertised when it last checked `addrs`.
     advertised: SocketAddr,
@@ -35,6 +40,7 @@ pub(in crate::membership::swim) struct OwnSeeds {
 impl OwnSeeds {
     pub(super) const fn new() -> Self {
         Self {
+            declared: Vec::new(),
             addrs: Vec::new(),
             advertised: UNKNOWN_ADDR,
             next_test: Time::ZERO,
@@ -43,13 +49,21 @@ impl OwnSeeds {
         }
     }
 
-    /// Returns whether a seed is an address of this process, which advertises `local`.
+    /// Returns whether a seed is an address of this process, which is configured with `local`.
     pub(in crate::membership::swim) fn contains(&self, addr: SocketAddr, local: SocketAddr) -> bool {
         addr == local || addr.port() == local.port() && self.addrs.contains(&addr)
     }
 }
 
 impl Membership {
+    pub(crate) fn declare_address(&mut self, ip: IpAddr) -> Answer {
+        let declared = &mut self.join_targets.own.declared;
+        declared.retain(|other| *other != ip);
+        declared.insert(0, ip);
+        declared.truncate(DECLARED_ADDRS_MAX);
+        Answer::Done
+    }
+
     /// Handles a Join with this node's id. Returns whether it shows that a seed is an address of this
     /// process.
     pub(in crate::membership::swim) fn note_own_seed(
@@ -60,15 +74,20 @@ impl Membership {
         cx: &mut Ctx<'_>,
     ) -> bool {
         let local = &self.members.local;
-        // A proxy on this host forwards from another port.
-        if from.port() != local.addr.port() {
+        let targets = &self.join_targets;
+        let configured = local.configured_addr().ip();
+
+        // A node at one loopback address does not send from another. A proxy on this host forwards from another port.
+        let is_own_loopback = from.ip().is_loopback() && !configured.is_loopback();
+        let is_on_host =
+            from.ip() == configured || is_own_loopback || targets.own.declared.contains(&from.ip());
+        if !is_on_host || from.port() != local.addr.port() {
             return false;
         }
 
         // If the source is known to be local, the Join has come back through a different seed.
-        let targets = &self.join_targets;
         let is_new_source =
-            boot == local.boot() && targets.has(from) && !targets.own.contains(from, local.addr);
+            boot == local.boot() && targets.has(from) && !targets.own.contains(from, local.configured_addr());
         let named = targets.loopback_seed_with(cookie, Record::trusted(&local.record()));
         let Some(seed) = named.or(is_new_source.then_some(from)) else { return false };
 
@@ -76,7 +95,9 @@ impl Membership {
         let mut addrs = core::mem::take(&mut self.join_targets.own.addrs);
         addrs.retain(|addr| *addr != seed && self.join_targets.has(*addr));
         addrs.push(seed);
-        self.join_targets.own = OwnSeeds { addrs, advertised: self.members.local.addr, ..OwnSeeds::new() };
+        let declared = core::mem::take(&mut self.join_targets.own.declared);
+        self.join_targets.own =
+            OwnSeeds { declared, addrs, advertised: self.members.local.addr, ..OwnSeeds::new() };
 
         for (observer, seen) in observations.into_iter().filter(|(_, seen)| *seen == seed) {
             self.on_observed_addr(observer, seen, cx);
@@ -99,6 +120,7 @@ impl Membership {
     /// address of the default route first.
     pub(super) fn adopt_own_seed_if_alone(&mut self, cx: &mut Ctx<'_>) {
         let local = self.members.local.addr;
+
         // Names resolve one at a time, and this host's name is often the first.
         let is_alone = self.join_targets.has_no_target_except(local) && !self.discovery.is_incomplete();
         if !local.ip().is_unspecified() || !is_alone {
@@ -107,8 +129,26 @@ impl Membership {
 
         let is_usable =
             |addr: &SocketAddr| !addr.ip().is_loopback() && self.join_targets.own.addrs.contains(addr);
-        if let Some(addr) = self.join_targets.all().map(|seed| seed.addr).find(is_usable) {
-            self.members.adopt_address(addr, cx);
+        let usable: Vec<_> = self.join_targets.all().map(|seed| seed.addr).filter(is_usable).collect();
+        if let Some(addr) = usable.first() {
+            self.members.adopt_address(*addr, cx);
+            self.members.local.has_guessed_addr = usable.iter().any(|other| other != addr);
+        }
+    }
+
+    /// Lets the first observer replace a guessed address, but only by another address of this host.
+    pub(in crate::membership::swim) fn review_guessed_addr(&mut self, seen: SocketAddr, cx: &mut Ctx<'_>) {
+        let local = &mut self.members.local;
+        if !local.has_guessed_addr || seen.ip().is_loopback() {
+            return;
+        }
+
+        local.has_guessed_addr = false;
+        if seen != local.addr && self.join_targets.own.contains(seen, local.configured_addr()) {
+            self.members.adopt_address(seen, cx);
+
+            // The host has not moved, so its other addresses stay its own.
+            self.join_targets.own.advertised = seen;
         }
     }
 

@@ -13,6 +13,8 @@ use crate::protocol::{Reply, Request};
 
 /// The exit code of a request that has timed out, and never takes effect.
 pub(crate) const EXIT_UNAVAILABLE: u8 = 4;
+/// The exit code of a fenced read that was refused. It differs from that of a missing register.
+const EXIT_READ_REFUSED: u8 = 6;
 
 /// The additional time for a request that transfers the whole table. 4 MiB take this long at 56 kbit/s.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(600);
@@ -68,6 +70,11 @@ impl Session {
             Ok(CodedResponse { code: Code::Unavailable, refused, .. }) => {
                 Err(Failure::Exit(EXIT_UNAVAILABLE, refused))
             }
+            Ok(CodedResponse { ok: None, code, refused, .. })
+                if code != Code::NotFound && is_fenced_read(request) =>
+            {
+                Err(Failure::Exit(EXIT_READ_REFUSED, refused))
+            }
             Ok(response) => response.into_reply(),
             Err(failure) if is_read(request) => Err(failure),
             Err(failure) => Err(Failure::Exit(
@@ -94,5 +101,12 @@ const fn is_read(request: &Request) -> bool {
             | Request::RegisterList { .. }
             | Request::RegisterStatus {}
             | Request::RegisterQuota {}
+    )
+}
+
+const fn is_fenced_read(request: &Request) -> bool {
+    matches!(
+        request,
+        Request::RegisterGet { fence: Some(_), .. } | Request::RegisterList { fence: Some(_), .. }
     )
 }

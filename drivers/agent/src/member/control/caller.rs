@@ -82,6 +82,12 @@ impl<'a> Caller<'a> {
         Some(std::mem::replace(&mut unread, rest))
     }
 
+    /// Returns whether a whole further request has arrived already.
+    pub(super) fn has_request(&self) -> bool {
+        let has_line = || self.unread.borrow().iter().take(REQUEST_BYTES_MAX).any(|byte| *byte == b'\n');
+        has_line() || self.read(RecvFlags::DONTWAIT).is_ok() && has_line()
+    }
+
     /// Waits for the next request. Returns `None` if the connection must be closed.
     pub(super) fn next_request(&self) -> io::Result<Option<Vec<u8>>> {
         let mut scanned = 0;

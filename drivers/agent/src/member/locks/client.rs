@@ -4,7 +4,9 @@ use std::future::{pending, poll_fn};
 use std::io;
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
+use rustix::net::sockopt::{set_socket_send_buffer_size, socket_send_buffer_size};
 use tokio::net::UnixStream;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -18,6 +20,8 @@ use crate::protocol::{Reply, Request, Response};
 const REQUEST_BYTES_MAX: usize = 4_096;
 /// The limit on unsent response bytes. At this limit, the agent stops reading the client's requests.
 const UNSENT_BYTES_MAX: usize = 16 * 1_024;
+/// The send buffer of a client whose reads are watched. Linux raises it to its minimum, which holds six lines.
+const WATCHED_BUFFER_BYTES: usize = 512;
 
 /// An event that wakes a lock task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +41,10 @@ pub(super) struct Client {
     open: Option<(UnixStream, Resume)>,
     unread: Vec<u8>,
     unsent: Vec<u8>,
+    /// When the socket last took a byte of `unsent`, or when that was last empty.
+    written_at: Instant,
+    /// The size of the socket's send buffer, while it is replaced by the smallest one.
+    usual_buffer_bytes: Option<usize>,
     changes: watch::Receiver<()>,
     /// Counts the connection against the limit on lock clients.
     pub(super) permit: Option<OwnedSemaphorePermit>,
@@ -54,6 +62,8 @@ impl Client {
             open: Some((UnixStream::from_std(stream)?, resume)),
             unread,
             unsent: Vec::new(),
+            written_at: Instant::now(),
+            usual_buffer_bytes: None,
             changes,
             permit: None,
         })
@@ -63,13 +73,43 @@ impl Client {
         self.open.is_none()
     }
 
+    /// Shrinks the send buffer to a few lines, so that the agent soon notices if the client stops reading.
+    pub(super) fn watch_reads(&mut self) {
+        let Some((stream, _)) = &self.open else { return };
+        self.usual_buffer_bytes = socket_send_buffer_size(stream).ok();
+        // If this fails, the client's silence only shows later.
+        let _ = set_socket_send_buffer_size(stream, WATCHED_BUFFER_BYTES);
+    }
+
+    /// Returns for how long the client has left its full buffer unread, or `None` if the buffer has room.
+    pub(super) fn silence(&mut self) -> Option<Duration> {
+        self.write_unsent();
+        (!self.unsent.is_empty()).then(|| self.written_at.elapsed())
+    }
+
     /// Sends a response, or queues it if the client does not read.
     pub(super) fn send(&mut self, response: &Response) {
-        let Some((stream, _)) = &self.open else { return };
-        self.unsent.extend(response.to_line());
-        // Write to the socket directly, because Tokio may not know yet that a new socket is writable.
+        if self.unsent.is_empty() {
+            self.written_at = Instant::now();
+        }
+        if !self.is_closed() {
+            self.unsent.extend(response.to_line());
+            self.write_unsent();
+        }
+    }
+
+    /// Writes to the socket directly, because Tokio may not know yet that it is writable.
+    fn write_unsent(&mut self) {
+        let Some((stream, _)) = self.open.as_ref().filter(|_| !self.unsent.is_empty()) else { return };
         let written = rustix::io::write(stream, &self.unsent).unwrap_or(0);
-        self.unsent.drain(..written);
+        self.on_written(written);
+    }
+
+    fn on_written(&mut self, len: usize) {
+        if len > 0 {
+            self.unsent.drain(..len);
+            self.written_at = Instant::now();
+        }
     }
 
     /// Sends a reply about the lock's status. If the client is slow to read, the reply is dropped to bound
@@ -172,7 +212,7 @@ impl Client {
             && !self.unsent.is_empty()
         {
             match ready!(stream.poll_write_ready(cx)).and_then(|()| stream.try_write(&self.unsent)) {
-                Ok(len) => drop(self.unsent.drain(..len)),
+                Ok(len) => self.on_written(len),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 // The next read reports the end of the connection.
                 Err(_) => self.unsent.clear(),
@@ -184,10 +224,20 @@ impl Client {
     /// Detaches the connection from this lock request. Queued responses are still sent. If the client sends
     /// another request, the control server takes the connection back.
     pub(super) fn finish(&mut self) {
+        if let (Some((stream, _)), Some(bytes)) = (&self.open, self.usual_buffer_bytes.take()) {
+            // Linux reports twice the size that was set.
+            let _ = set_socket_send_buffer_size(
+                stream,
+                if cfg!(target_os = "linux") { bytes / 2 } else { bytes },
+            );
+        }
+
         let mut detached = Self {
             open: self.open.take(),
             unread: std::mem::take(&mut self.unread),
             unsent: std::mem::take(&mut self.unsent),
+            written_at: self.written_at,
+            usual_buffer_bytes: None,
             changes: watch::channel(()).1,
             permit: self.permit.take(),
         };

@@ -178,19 +178,16 @@ impl Task<'_> {
 
     /// Confirms the lock periodically until the client releases it or disconnects. Fails if the lock is lost.
     async fn confirm(&mut self, grant: &mut Grant<'_>) -> Result<Event, String> {
+        if self.request.relies_on_deadline() {
+            self.client.watch_reads();
+        }
+
         let mut due = Instant::now();
         loop {
             grant.check()?;
             if due <= Instant::now() {
                 due = Instant::now() + CONFIRM_INTERVAL.min(grant.grace_period() / 4);
-                let deadline = if self.request.relies_on_deadline() {
-                    grant.guarantee_deadline()
-                } else {
-                    grant.deadline
-                };
-                let left = deadline.since(self.locks.bruit.clock().now());
-                let deadline_ms = self.request.accept.then(|| millis(deadline.since(grant.started)));
-                self.client.send_status(Reply::LockHolds { left_ms: millis(left), deadline_ms });
+                self.send_deadline(grant)?;
             }
 
             if let event @ (Event::Release | Event::ReleaseUnused | Event::Closed) =
@@ -199,6 +196,24 @@ impl Task<'_> {
                 return Ok(event);
             }
         }
+    }
+
+    /// Tells the client until when it holds the lock. Fails if the client relies on that, but no longer reads.
+    fn send_deadline(&mut self, grant: &mut Grant<'_>) -> Result<(), String> {
+        let deadline = match (self.request.relies_on_deadline(), self.client.silence()) {
+            (false, _) => grant.deadline,
+            (true, None) => grant.guarantee_deadline(),
+            // The line would be dropped, so it must not delay the next holder.
+            (true, Some(silence)) if silence < grant.granted_ttl() => return Ok(()),
+            (true, Some(silence)) => {
+                return Err(format!("its client has read nothing for {}", format_ms(millis(silence))));
+            }
+        };
+
+        let left = deadline.since(self.locks.bruit.clock().now());
+        let deadline_ms = self.request.accept.then(|| millis(deadline.since(grant.started)));
+        self.client.send_status(Reply::LockHolds { left_ms: millis(left), deadline_ms });
+        Ok(())
     }
 
     /// Keeps the lock of a client that has disconnected without a release, while its job may be running.

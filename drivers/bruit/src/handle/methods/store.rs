@@ -150,7 +150,8 @@ macro_rules! store_methods {
         /// after each change. The maps contain the keys that start with `prefix`.
         ///
         /// Unlike [`get`](Self::get) and [`follow`](Self::follow), this never shows a restarted member with
-        /// the map of its previous process. See [`LiveView`](crate::membership::LiveView).
+        /// the map of its previous process. A restored value appears once the new process writes it, also with
+        /// [`write_if_changed`](Self::write_if_changed). See [`LiveView`](crate::membership::LiveView).
         #[doc(alias = "live_nodes_watcher")]
         #[must_use]
         pub fn live_views(&self, prefix: impl Into<String>) -> LiveViews {

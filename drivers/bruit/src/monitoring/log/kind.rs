@@ -105,6 +105,7 @@ fn classify(notice: &Notice<'_>) -> Classification {
         Notice::KvChanged => ("kv-changed", Store, DEBUG),
         Notice::KvReturned { .. } => ("kv-returned", Store, WARN),
         Notice::KvSyncTimedOut { .. } => ("kv-sync-timeout", Store, WARN),
+        Notice::BroadcastsNotHandedOver => ("broadcasts-left", Broadcast, WARN),
         Notice::MapNotHandedOver => ("map-left", Store, WARN),
         Notice::KvNotHandedOver { .. } => ("kv-left", Store, WARN),
         Notice::KvForgetful { .. } => ("kv-forgetful", Store, WARN),

@@ -383,6 +383,9 @@ fn data_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<St
              ready; check the direct link to that member, and `store.quota_bytes`",
             label(*source)
         ),
+        Notice::BroadcastsNotHandedOver => {
+            "no member that stays has confirmed this member's last broadcasts; they may be lost".to_owned()
+        }
         Notice::MapNotHandedOver => {
             "no other member has confirmed the last writes to this member's map, or to one that it has taken \
              over; readers may keep an earlier version"

@@ -21,10 +21,10 @@ use super::super::{internal, timer};
 use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
 use crate::base::label::quoted;
-use crate::cli::{FenceArgs, ScheduleArgs};
+use crate::cli::ScheduleArgs;
 use crate::client::connection::EXIT_OUTCOME_UNKNOWN;
 use crate::client::kv::unexpected_reply;
-use crate::client::registers::{EXIT_UNAVAILABLE, Session, read_fence};
+use crate::client::registers::{EXIT_UNAVAILABLE, Session, job_fence};
 use crate::client::schedules::unix_seconds;
 use crate::protocol::info::InfoView;
 use crate::protocol::registers::FenceView;
@@ -76,7 +76,7 @@ impl<'a> ProcessHolder<'a> {
             command: &args.command,
             started_at: args.started.map(Duration::from_secs),
             control,
-            fence: read_fence(FenceArgs { fenced: true })?,
+            fence: Some(job_fence()?),
             member: info.name,
             stop,
             progress: AtomicU8::new(0),

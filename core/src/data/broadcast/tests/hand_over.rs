@@ -1,0 +1,102 @@
+//! The broadcasts of a member that leaves, and the reports of one that is isolated (rules C6 and C20).
+
+use super::*;
+use crate::api::error::Rejected;
+use crate::tests::lan::boot;
+
+const LEAVE: Command = Command::Leave { within: Duration::from_secs(5) };
+
+impl Lan {
+    fn reports_loss(&self, id: u64) -> bool {
+        self.notices.contains(&(id, Notice::BroadcastsNotHandedOver))
+    }
+
+    fn has_departed(&self, id: u64) -> bool {
+        self.notices.iter().any(|(at, notice)| *at == id && matches!(notice, Notice::Departed { .. }))
+    }
+}
+
+#[test]
+fn leave_waits_for_long_messages_in_every_preset() {
+    for preset in presets() {
+        let mut lan = lan(2, preset);
+        for _ in 0..10 {
+            lan.send_text(1, &"x".repeat(60_000));
+        }
+        lan.command(1, LEAVE);
+        assert_eq!(lan.refused(1, Command::Broadcast(Broadcast::new("t", "late"))), Rejected::Leaving);
+        lan.run(6_000);
+
+        assert!(lan.has_departed(1) && !lan.reports_loss(1));
+        assert_eq!(lan.delivered(2).iter().filter(|text| text.len() == 60_000).count(), 10);
+    }
+}
+
+#[test]
+fn leave_reports_messages_that_cannot_be_handed_over() {
+    let mut lan = lan(3, BroadcastConfig::relay());
+    lan.dropped_kinds.push(Kind::Publish);
+    lan.send_text(1, "bye");
+    lan.command(1, LEAVE);
+    lan.run(5_000);
+
+    assert!(lan.reports_loss(1));
+    assert!(lan.notices.contains(&(1, Notice::Departed { acknowledged: true, alone: false })));
+}
+
+#[test]
+fn one_crashed_member_does_not_fail_the_leave() {
+    let mut lan = lan(3, BroadcastConfig::relay());
+    lan.nodes.remove(&3);
+    lan.send_text(1, "bye");
+    lan.command(1, LEAVE);
+    lan.run(5_500);
+
+    assert!(lan.has_departed(1) && !lan.reports_loss(1));
+    assert_eq!(lan.delivered(2), ["bye"]);
+}
+
+#[test]
+fn leave_waits_for_nobody_if_all_leave() {
+    let mut lan = lan(3, BroadcastConfig::pull());
+    for id in 1..=3 {
+        lan.send_text(id, "bye");
+        lan.command(id, LEAVE);
+    }
+    lan.run(1_000);
+    assert!(
+        (1..=3).all(|id| !lan.reports_loss(id) && lan.nodes[&id].phase() != crate::api::boot::Phase::Running)
+    );
+}
+
+#[test]
+fn leave_does_not_wait_for_a_member_that_has_joined_after_the_message() {
+    let mut lan = lan(1, BroadcastConfig::pull());
+    lan.send_text(1, "early");
+    lan.run(3_000);
+    lan.start(boot(2, lan.now.as_nanos()), &config(BroadcastConfig::pull()));
+    lan.run(3_000);
+
+    lan.command(1, LEAVE);
+    lan.run(1_000);
+    assert!(lan.has_departed(1) && !lan.reports_loss(1));
+}
+
+#[test]
+fn isolated_sender_reports_no_majority_and_hands_over_after_its_return() {
+    let mut lan = lan(3, BroadcastConfig::relay());
+    lan.side.insert(1, 1);
+    lan.run(120_000);
+    lan.command(1, Command::Broadcast(Broadcast::new("t", "paid").report(Duration::from_secs(1))));
+    lan.run(2_000);
+    assert_eq!(lan.reached(1), [Reached::TimedOut { missing: Vec::new() }]);
+
+    lan.side.clear();
+    while !lan.has_converged() {
+        lan.run(10);
+    }
+    lan.command(1, LEAVE);
+    lan.run(10_000);
+    assert!(!lan.reports_loss(1));
+    assert_eq!([lan.delivered(2), lan.delivered(3)], [["paid"], ["paid"]]);
+}

@@ -1,0 +1,75 @@
+//! The callers that wait for the KV store's disk, or for the cluster's data during `connect`. No notice announces
+//! either.
+
+use std::io;
+use std::time::Duration;
+
+use bruit_core::{Event, Slot};
+
+use super::Driver;
+use crate::base::waiters::Topic;
+
+/// The longest time for which `connect` waits for the keys and maps.
+pub(crate) const FETCH_WAIT: Duration = Duration::from_secs(10);
+/// The longest time for which a flush waits. It ends before a client of the agent gives up.
+pub(crate) const FLUSH_WAIT: Duration = Duration::from_secs(8);
+
+const KV_SLOTS: [Slot; 3] = [Slot::Kv, Slot::KvRecent, Slot::KvLatest];
+
+pub(super) fn is_kv_confirmation(event: &Event<'_>) -> bool {
+    matches!(event, Event::Stored { slot, .. } if KV_SLOTS.contains(slot))
+}
+
+impl Driver {
+    /// Makes the end of the fetch a change of the status.
+    pub(crate) fn begin_fetch_wait(&mut self) {
+        self.lifecycle.awaits_data = self.node.is_fetching_data();
+    }
+
+    pub(crate) const fn has_fetched_data(&self) -> bool {
+        !self.lifecycle.awaits_data
+    }
+
+    /// Returns the warning for a fetch that has not ended in time.
+    pub(crate) fn end_fetch_wait(&mut self) -> Option<&'static str> {
+        std::mem::take(&mut self.lifecycle.awaits_data).then_some(
+            "initial sync incomplete: `connect` has returned after 10 s, and existing keys may still read as missing; \
+             wait for them with `kv().complete`",
+        )
+    }
+
+    pub(super) fn wake_data_waiters(&mut self, has_stored_kv: bool) {
+        if has_stored_kv {
+            self.waiters.wake(&Topic::KvStored);
+        }
+        if self.lifecycle.awaits_data && !self.node.is_fetching_data() {
+            self.lifecycle.awaits_data = false;
+            self.on_status_change();
+        }
+    }
+
+    fn unwritten_kv_slot(&self) -> Option<Slot> {
+        self.unwritten_slots().into_iter().find(|slot| KV_SLOTS.contains(slot))
+    }
+
+    /// Returns whether waiting for this flush is no longer useful.
+    pub(crate) fn has_flush_ended(&self, flush: u64) -> bool {
+        self.node.kv().is_stored(flush) || self.unwritten_kv_slot().is_some()
+    }
+
+    pub(crate) fn flush_result(&self, flush: u64) -> io::Result<()> {
+        if self.node.kv().is_stored(flush) {
+            return Ok(());
+        }
+
+        Err(match self.unwritten_kv_slot() {
+            Some(slot) => io::Error::other(format!("cannot write {}; see the log", slot.file_name())),
+            None if self.is_stopped() => {
+                io::Error::other("the member has stopped before its disk confirmed the write")
+            }
+            None => {
+                io::Error::new(io::ErrorKind::TimedOut, "the disk has not confirmed the write within 8 s")
+            }
+        })
+    }
+}
