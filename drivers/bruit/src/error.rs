@@ -261,7 +261,7 @@ impl fmt::Display for StartError {
             Self::Unprotected { addr } => write!(
                 f,
                 "no encryption key: anyone who reaches {addr} could read and change the cluster's data. Set \
-                 BRUIT_KEYRING_TEXT to the output of `bruit keygen` on every member, or use a key file or TLS. For a \
+                 BRUIT_KEYRING_TEXT to the output of `bruit keygen` on every member, or use a key file (BRUIT_KEYRING) or TLS. For a \
                  trial, bind 127.0.0.1 or set BRUIT_DEV=1. On a trusted network, set BRUIT_KEYRING_TEXT=unsealed"
             ),
             Self::Journal(error) => write!(f, "{error}"),

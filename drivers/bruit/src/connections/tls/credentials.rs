@@ -54,7 +54,10 @@ fn read(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
 
 /// Returns at least one certificate.
 fn certificates(pem: &[u8], path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let all = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().map_err(in_file(path))?;
+    // The parser's error quotes the file, which may also contain the private key.
+    let invalid =
+        |_| in_file(path)("the file is not valid PEM; check that its line breaks and its end are intact");
+    let all = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().map_err(invalid)?;
     if all.is_empty() { Err(in_file(path)("the file has no certificate in PEM format")) } else { Ok(all) }
 }
 
@@ -172,5 +175,20 @@ impl Files {
             }
             _ => error.to_string(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_does_not_quote_a_file_whose_line_breaks_are_lost() {
+        let pem = b"-----BEGIN PRIVATE KEY----- c2VjcmV0 -----END PRIVATE KEY----- x\n";
+        let error = certificates(pem, Path::new("member.pem")).expect_err("invalid").to_string();
+        assert_eq!(
+            error,
+            "member.pem: the file is not valid PEM; check that its line breaks and its end are intact"
+        );
     }
 }
