@@ -366,6 +366,7 @@ fn fail_over_with_drift(
     let node_config = config.clone();
     let mut lan = Lan::with_checks(seed, &config, move |_| node_config.clone(), checks)?;
     lan.sim.spawn_many(3)?;
+    lan.sim.run_for(secs(1))?;
     let leader = lan.elect(3)?;
 
     let ppm = i32::try_from(config.election.drift_ppm).expect("the value fits") * factor;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use bruit_core::shards::{ShardChange, ShardsState};
-use bruit_core::{Command, ElectionMode, Node, Notice, Time};
+use bruit_core::{Command, ElectionMode, Node, Notice, Phase, Time};
 use bruit_sim::checks::Checks;
 use bruit_sim::{Check, Cluster, Happening, Index, Memory, Op, Partition, Spawn, Violation};
 
@@ -128,6 +128,8 @@ impl Workers {
 
         self.lan.sim.command(node, Command::Leave { within: secs(1) })?;
         self.lan.sim.run_for(millis(300))?;
+        self.lan
+            .until(secs(1), |cluster| cluster.node(node).is_some_and(|node| node.phase() == Phase::Left))?;
         self.lan.sim.crash(node)
     }
 }

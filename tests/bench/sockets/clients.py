@@ -78,6 +78,11 @@ class BruitClient(Client):
         return line
 
 
+class BruitKvClient(BruitClient):
+    def send_put(self, key: str, value: str) -> None:
+        self.send({"do": "kv_write", "writes": [{"key": key, "value": {"text": value}}]})
+
+
 def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
     return struct.pack(">IBI", len(payload) << 8 | kind, flags, stream) + payload
 

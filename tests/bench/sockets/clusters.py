@@ -94,9 +94,7 @@ class Cluster(ABC):
 
 
 class Bruit(Cluster):
-    def __init__(
-        self, directory: str, attempt: float, has_term: bool = True, binary: str = "bruit"
-    ) -> None:
+    def __init__(self, directory: str, attempt: float, has_term: bool = True, binary: str = "bruit") -> None:
         super().__init__(directory, attempt)
         self.binary = binary
         self.addrs = free_addrs(3)

@@ -138,6 +138,7 @@ impl SharedLedger {
 }
 
 impl Check<Cluster<Node>> for SharedLedger {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "only grants and register results are recorded")]
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Node>) -> Checked {
         let verdict = match *happening {
             Happening::Notice {

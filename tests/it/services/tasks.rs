@@ -122,12 +122,13 @@ fn delayed_requests_expose_a_write_that_checks_its_token_but_is_not_fenced() {
             .faults([Kind::Pauses])
             .seeds(0..12)
             .shrink_for(Duration::ZERO)
-            .always("the count increases", |run| {
-                run.state().lock().unwrap().last_chunk().is_none_or(|[before, last]| before < last)
+            .always("no count is written twice", |run| {
+                // A holder can be paused before it records a successful write, so the order proves nothing.
+                run.state().lock().unwrap().split_last().is_none_or(|(last, earlier)| !earlier.contains(last))
             })
     };
 
     let failure = test(false).delay_requests(SECOND / 2).try_run().unwrap_err();
-    assert_eq!(failure.violation.check, "the count increases");
+    assert_eq!(failure.violation.check, "no count is written twice");
     test(true).delay_requests(SECOND / 2).run();
 }

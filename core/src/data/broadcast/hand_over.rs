@@ -2,19 +2,21 @@
 //!
 //! Members ignore one that has left, so a message that only its origin has would be lost. Usually the relay has
 //! already shown that all members have each message. For the others, the leaving member announces its messages to
-//! one member, which fetches them like any that it has missed. It then asks that member what it has received.
+//! one member, which fetches them like any that it has missed. It then asks that member which of them it has.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::log::Epoch;
 use super::log::seen::Ranges;
 use super::repair::send_states;
-use super::{Broadcast, Timer};
+use super::{Broadcast, BroadcastCtx, Timer};
 use crate::api::action::Notice;
 use crate::base::backoff::Backoff;
-use crate::base::id::{MessageId, NodeId};
+use crate::base::id::{MemberState, MessageId, NodeId};
+use crate::base::time::Time;
 use crate::membership::swim::Peers;
 use crate::transport::context::Ctx;
 use crate::wire::{BroadcastMessage, Purpose, Request, Run, Runs, State, put_run};
@@ -25,10 +27,13 @@ const RECEIPT: Purpose = Purpose::Answer(0);
 /// Each member that declines makes this many others get the offer, so that a large cluster is soon covered.
 const OFFERS_PER_DECLINE: usize = 2;
 
+/// The number of members to which a member announces the messages that it has taken over.
+const SPREAD_FAN_OUT: usize = 3;
+
 /// The progress of a handover.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct HandOver {
-    /// The members that leave too, or have joined after the remaining messages.
+    /// The members that leave too, or will not fetch the remaining messages.
     declined: BTreeSet<NodeId>,
     /// The member that is fetching the messages, if it has responded to the last offer.
     partner: Option<NodeId>,
@@ -96,7 +101,10 @@ impl Broadcast {
 
         let origin = self.log.me();
         let Some((to, epoch)) = to.zip(self.log.get(origin, self.log.epoch())) else {
-            // Nobody who stays is owed the messages.
+            // No member to wait for is owed the messages. But if this one is isolated, those that it sees as down are.
+            if peers.others() == 0 && peers.lists_any(&[MemberState::Down]) {
+                cx.out.notify(Notice::BroadcastsNotHandedOver);
+            }
             self.unconfirmed = Ranges::default();
             return;
         };
@@ -129,12 +137,15 @@ impl Broadcast {
 
         // Without the epoch, the announcement was lost, and the origin repeats it.
         let known = self.log.get(from, run.epoch).filter(|epoch| epoch.seen.top() > 0);
-        let receipt = known.map(|epoch| State { before: epoch.before, ..epoch.received(from, cx.now) });
+        let receipt = known.map(|epoch| receipt_of(from, epoch, cx.now));
         let (_, bcx) = &mut self.parts(peers, cx);
         if !is_staying {
             send_states(from, RECEIPT, &[], bcx);
         } else if let Some(receipt) = receipt {
-            send_states(from, RECEIPT, &[receipt], bcx);
+            send_states(from, RECEIPT, core::slice::from_ref(&receipt), bcx);
+            if receipt.low > 0 && receipt.gaps.is_empty() {
+                spread(&receipt, bcx);
+            }
         }
         true
     }
@@ -156,11 +167,13 @@ impl Broadcast {
             return false;
         }
 
-        for (first, last) in receipt.iter().flat_map(received_ranges) {
+        for (first, last) in receipt.iter().flat_map(cached_ranges) {
             self.unconfirmed.remove(first, last);
         }
 
-        let is_owed = |state: &State| self.unconfirmed.within(state.before + 1, u64::MAX).next().is_some();
+        let is_owed = |state: &State| {
+            self.unconfirmed.within(state.before.saturating_add(1), u64::MAX).next().is_some()
+        };
         if receipt.as_ref().is_some_and(is_owed) {
             hand_over.partner = Some(from);
         } else if hand_over.declined.insert(from) {
@@ -191,16 +204,35 @@ impl Broadcast {
     }
 }
 
-/// Returns the messages that the sender of a receipt has received since its join.
-fn received_ranges(receipt: &State) -> Vec<(u64, u64)> {
-    let last = if receipt.more { receipt.gaps.last().map_or(0, |(first, _)| *first) } else { receipt.top };
-    let mut received = Ranges::default();
-    if receipt.before < last {
-        received.add(receipt.before + 1, last);
+/// Announces handed-over messages to a few members at once, because this one may be the next to leave.
+fn spread(receipt: &State, bcx: &mut BroadcastCtx<'_, '_>) {
+    let mut chosen = Vec::new();
+    bcx.peers
+        .choose(SPREAD_FAN_OUT, bcx.rng, &mut chosen, |id| id != receipt.origin && bcx.peers.has_data(id));
+    for to in chosen {
+        send_states(to, Purpose::Tell, &[State { before: 0, ..receipt.clone() }], bcx);
+    }
+}
+
+/// Describes the cached messages of an epoch. Up to `before`, the member will not fetch any: they precede its join, or it
+/// has evicted them or reported them as lost.
+fn receipt_of(origin: NodeId, epoch: &Epoch, now: Time) -> State {
+    let state = epoch.state(origin, 0, now);
+    let first_cached = Some(state.low).filter(|low| *low > 0);
+    let first_of_interest = first_cached.into_iter().chain(epoch.seen.missing().first()).min();
+    State { before: first_of_interest.map_or(state.top, |first| first - 1), ..state }
+}
+
+/// Returns the messages that the sender of a receipt can pass on.
+fn cached_ranges(receipt: &State) -> Vec<(u64, u64)> {
+    let last = receipt.highest_covered();
+    let mut cached = Ranges::default();
+    if (1..=last).contains(&receipt.low) {
+        cached.add(receipt.low, last);
     }
 
     for (first, last) in &receipt.gaps {
-        received.remove(*first, *last);
+        cached.remove(*first, *last);
     }
-    received.as_slice().to_vec()
+    cached.as_slice().to_vec()
 }

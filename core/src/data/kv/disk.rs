@@ -230,7 +230,10 @@ impl Kv {
 
     /// Writes pending changes, or refreshes the persisted tombstones.
     pub(super) fn persist(&mut self, cx: &mut Ctx<'_>) {
-        self.write_changes(cx);
+        // On a slow disk, overlapping writes would keep a flush from ever seeing all of them confirmed.
+        if !self.disk.durability.is_flushing() {
+            self.write_changes(cx);
+        }
         self.arm_persist(cx);
     }
 

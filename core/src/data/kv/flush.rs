@@ -40,6 +40,11 @@ impl Durability {
         }
     }
 
+    /// Whether a flush waits for a write in flight.
+    pub(super) fn is_flushing(&self) -> bool {
+        self.requested > self.stored && !self.unconfirmed.is_empty()
+    }
+
     pub(super) const fn is_stored(&self, changes: u64) -> bool {
         self.stored >= changes
     }

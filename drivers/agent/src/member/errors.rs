@@ -9,7 +9,7 @@ use bruit::core::{Node, NodeId, Rejected, Time};
 use crate::base::label::{harmless, node_label};
 use crate::base::voters::{has_left, is_live, roster_node_label};
 use crate::protocol::probation::PROBATION;
-use crate::protocol::warnings::unconfirmed_warning;
+use crate::protocol::warnings::{self, unconfirmed_warning};
 
 pub(crate) const NO_REGISTER_VOTERS: &str =
     "registers need voters: start the agents with --voters, or try --dev";
@@ -43,6 +43,12 @@ pub(crate) fn explain_rejection(node: &Node, rejected: &Rejected) -> String {
         ),
         other => harmless(&node.explain(other)),
     }
+}
+
+/// Says why these named voters have not created their first roster yet.
+pub(crate) fn roster_wait(node: &Node, voters: &[String]) -> Option<String> {
+    let missing = warnings::voters(node, voters).map(|warning| warning.text);
+    missing.or_else(|| node.startup_wait(node.now()).map(warnings::describe_wait))
 }
 
 /// Explains why a roster change was rejected, if the agent can say more than the node that has rejected it.

@@ -247,7 +247,12 @@ impl RequestHandler {
 
     /// Explains to the user why a command was rejected.
     pub(crate) fn refusal_for(&self, rejected: &Rejected) -> Refusal {
-        Refusal::new(Code::of(rejected), self.bruit.read(|node| errors::explain_rejection(node, rejected)))
+        let text = self.bruit.read(|node| {
+            let wait =
+                matches!(rejected, Rejected::NoRoster).then(|| errors::roster_wait(node, &self.voters));
+            wait.flatten().unwrap_or_else(|| errors::explain_rejection(node, rejected))
+        });
+        Refusal::new(Code::of(rejected), text)
     }
 
     fn leave(&self, within: Duration) -> Result<Reply, Rejected> {

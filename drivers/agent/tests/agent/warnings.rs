@@ -39,6 +39,7 @@ fn new_voter_says_why_it_waits_for_the_first_roster() {
     let agent = Agent::start_with_args(dir.path(), "a", &[], &["--voters", "a", "--preset", "wan"]);
 
     wait_until("the reason", || agent.cli_ok(&["status"]).contains("no roster for up to").then_some(()));
+    assert!(String::from_utf8_lossy(&agent.cli(&["locks"]).stderr).contains("no roster for up to"));
     for command in [&["lock", "job", "--try", "--", "true"][..], &["can-stop"]] {
         let output = agent.cli(command);
         let text = String::from_utf8_lossy(&output.stderr) + String::from_utf8_lossy(&output.stdout);

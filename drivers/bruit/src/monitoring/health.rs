@@ -520,7 +520,7 @@ pub fn unconfirmed_warning(node: &Node, now: Time) -> Option<String> {
     let is_blocked = node.quorum().needs_unconfirmed_voters() && node.readiness(now) != Readiness::Abstaining;
 
     // Every new cluster passes through this state, and its operator must not be told to force anything.
-    let remedy = if now.since(Time::ZERO) < node.config().election.lease * 2 {
+    let remedy = if now.since(node.quorum().since()) < node.config().election.lease * 2 {
         "That is normal just after a start".to_owned()
     } else {
         format!("If this persists, {}", unconfirmed_remedy(node))

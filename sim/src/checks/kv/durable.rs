@@ -36,8 +36,6 @@ struct DiskState {
     pending_writes: Vec<(Slot, u64)>,
     /// The reason why the process did not start from its current disk content.
     exemption: Option<Exemption>,
-    /// Whether the wall clock was set, so that the TTLs in the files count from different clocks.
-    has_set_clock: bool,
 }
 
 impl DiskState {
@@ -55,7 +53,7 @@ impl DiskState {
             {
                 self.checkpoint = None;
                 self.next_checkpoint = now + RESTORE_INTERVAL;
-                return cx.unless(self.exemption, |cx| verify(index, node, cursor, self.has_set_clock, cx));
+                return cx.unless(self.exemption, |cx| verify(index, node, cursor, cx));
             }
             _ => {}
         }
@@ -90,8 +88,8 @@ fn restore(
         .map_err(|error| cx.violation(index, format!("disk cannot be restored: {error}")))
 }
 
-/// Returns the latest wall clock that a KV file records.
-fn written_at(disk: &[(Slot, Vec<u8>)]) -> Option<u64> {
+/// Returns the wall clocks that the KV files record.
+fn written_at(disk: &[(Slot, Vec<u8>)]) -> BTreeSet<u64> {
     let clock = |(slot, bytes): &(Slot, Vec<u8>)| {
         if *slot == Slot::Kv {
             KvEntries::read(bytes).ok()?.written_at
@@ -101,7 +99,7 @@ fn written_at(disk: &[(Slot, Vec<u8>)]) -> Option<u64> {
             None
         }
     };
-    disk.iter().filter_map(clock).max()
+    disk.iter().filter_map(clock).collect()
 }
 
 /// Checks that the values with a TTL return after an immediate restart, and not after a long downtime.
@@ -117,8 +115,7 @@ fn verify_ttls(
         node.kv().list("").filter(|it| it.life.is_some_and(is_lasting) && !recent.contains(&*it.key));
     let Some(first) = values.next() else { return Ok(()) };
 
-    let restart_after = |downtime: Duration| {
-        let wall_clock = written_at(disk).unwrap_or(1) + downtime.as_secs() * 1_000_000_000;
+    let restart_at = |wall_clock: u64| {
         let mut restarted = restore(index, disk, wall_clock, cx)?;
         for command in [Command::NewCluster, Command::Join { seeds: Vec::new() }] {
             restarted.handle(Event::Command(command), Time::ZERO);
@@ -126,32 +123,32 @@ fn verify_ttls(
         Ok::<_, Violation>(restarted)
     };
 
-    if restart_after(DOWNTIME)?.kv().get(&first.key).is_some() {
+    let clocks = written_at(disk);
+    if restart_at(clocks.last().unwrap_or(&1) + DOWNTIME.as_secs() * 1_000_000_000)?
+        .kv()
+        .get(&first.key)
+        .is_some()
+    {
         return cx.fail(index, format!("{} would return after its TTL", first.key));
     }
-    let restarted = restart_after(Duration::ZERO)?;
-    match [first].into_iter().chain(values).find(|value| restarted.kv().get(&value.key).is_none()) {
+
+    // The wall clock may have been set between the files, so each value counts from the clock of its own.
+    let restarts = clocks.into_iter().map(restart_at).collect::<Result<Vec<_>, _>>()?;
+    let is_lost = |key: &str| restarts.iter().all(|restarted| restarted.kv().get(key).is_none());
+    match [first].into_iter().chain(values).find(|value| is_lost(&value.key)) {
         Some(value) => cx.fail(index, format!("{} would not survive a restart within its TTL", value.key)),
         None => Ok(()),
     }
 }
 
-fn verify(
-    index: Index,
-    node: &Node,
-    cursor: Cursor,
-    has_set_clock: bool,
-    cx: &CheckContext<'_>,
-) -> Result<(), Violation> {
+fn verify(index: Index, node: &Node, cursor: Cursor, cx: &CheckContext<'_>) -> Result<(), Violation> {
     let (Some(disk), Ok(changes)) = (cx.nodes.disk(index), node.kv().changes("", cursor)) else {
         return Ok(());
     };
 
     cx.count_evaluation();
     let recent: BTreeSet<&str> = changes.iter().map(|change| &*change.key).collect();
-    if !has_set_clock {
-        verify_ttls(index, node, &disk, &recent, cx)?;
-    }
+    verify_ttls(index, node, &disk, &recent, cx)?;
 
     let restored = restore(index, &disk, 1, cx)?;
     let live = versions_without_ttl(node.kv());
@@ -190,7 +187,6 @@ impl Check<CheckContext<'_>> for Durability {
                     .entry(node)
                     .and_modify(|process| process.pending_writes.retain(|write| *write != (slot, serial)));
             }
-            Happening::ClockSet { node, .. } => self.0.entry(node).or_default().has_set_clock = true,
             Happening::Crashed { node } => _ = self.0.remove(&node),
             Happening::Restarted { node, memory: Memory::StaleDisk } => {
                 self.0.entry(node).or_default().exemption = Some(Exemption::RestoredBackup);

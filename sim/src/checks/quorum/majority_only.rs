@@ -51,10 +51,13 @@ impl MajorityOnly {
     ) -> Result<(), Violation> {
         let version =
             |node: &Index| cx.node(*node).map_or(RosterVersion::NONE, |node| node.quorum().version());
-        // Rosters restored from disk may differ until their voters or an operator verify them (rule E17).
+        // Rosters restored from disk may differ until their voters or an operator verify them (rule E17). A
+        // majority of wiped voters needs an operator too, and advertises no roster until then (rule E33).
         let follows = |node: &Index| {
-            let quorum = cx.node(*node).map(bruit_core::Node::quorum);
-            quorum.is_some_and(|quorum| quorum.roster().is_some() && !quorum.is_unverified())
+            cx.node(*node).is_some_and(|node| {
+                let quorum = node.quorum();
+                quorum.roster().is_some() && !quorum.is_unverified() && cx.world.voters.is_confirmed(node)
+            })
         };
         let other = members.iter().find(|other| version(other) != version(&index));
         if is_end_of_run

@@ -45,9 +45,11 @@ pub(super) fn required(world: &World, without_jobs: &[AgentId]) -> Vec<Task> {
         if !without_jobs.contains(&agent) {
             tasks.extend(SHARED_LOCKS.map(|lock| Task::Lock(agent, lock.to_owned())));
         }
-        tasks.extend([Task::Write(agent), Task::Increment(agent), Task::Read(agent)]);
+        tasks.extend([Task::Increment(agent), Task::Read(agent)]);
+
+        // An agent confirms a KV write only once it is stored.
         if world.failed_disk != Some(agent) {
-            tasks.push(Task::Health(agent));
+            tasks.extend([Task::Write(agent), Task::Health(agent)]);
         }
     }
 

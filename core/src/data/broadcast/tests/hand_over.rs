@@ -100,3 +100,37 @@ fn isolated_sender_reports_no_majority_and_hands_over_after_its_return() {
     assert!(!lan.reports_loss(1));
     assert_eq!([lan.delivered(2), lan.delivered(3)], [["paid"], ["paid"]]);
 }
+
+#[test]
+fn member_that_has_given_a_message_up_does_not_confirm_it() {
+    let mut lan = lan(3, BroadcastConfig::relay());
+    lan.dropped_kinds.push(Kind::Publish);
+    lan.send_text(1, "bye");
+    lan.run(5_000);
+
+    // Member 2 reports the loss while it cannot ask the origin. Member 3 is still waiting for the message.
+    let paused = lan.nodes.remove(&3).expect("the node runs");
+    lan.side.insert(1, 1);
+    lan.run(90_000);
+    assert_eq!(lan.delivered(2), ["lost 1-1"]);
+
+    lan.side.clear();
+    lan.nodes.insert(3, paused);
+    lan.event(3, Event::Tick);
+    while !lan.has_converged() {
+        lan.run(10);
+    }
+    lan.command(1, LEAVE);
+    lan.run(5_000);
+    assert!(lan.reports_loss(1));
+}
+
+#[test]
+fn isolated_member_waits_for_nobody_but_reports_the_loss() {
+    let mut lan = lan(3, BroadcastConfig::relay());
+    lan.side.insert(1, 1);
+    lan.run(120_000);
+    lan.send_text(1, "paid");
+    lan.command(1, LEAVE);
+    assert!(lan.reports_loss(1) && lan.has_departed(1));
+}

@@ -439,3 +439,20 @@ fn flush_is_reported_only_once_a_restart_restores_its_writes() {
     host.sync_all();
     assert!(host.node.kv().is_stored(600), "no flush waits for the timer");
 }
+
+#[test]
+fn flush_ends_under_continuing_writes_on_a_disk_that_is_slower_than_the_timer() {
+    let mut host = Host::new(config());
+    host.write(Vec::from([Write::put("first", "v")]));
+    host.handle(Event::Command(Command::FlushKv));
+
+    // The disk confirms the write that it has begun, whatever was submitted meanwhile.
+    let (slot, serial) = host.sync(Slot::Kv).expect("the flush has begun a write");
+    for number in 0..3 {
+        host.write(Vec::from([Write::put(format!("{number}"), "v")]));
+        host.now = host.now + SECOND * 2;
+        host.handle(Event::Tick);
+    }
+    host.handle(Event::Stored { slot, serial });
+    assert!(host.node.kv().is_stored(1));
+}

@@ -170,7 +170,9 @@ pub(super) fn unavailability(node: &Node, voters: &[String], now: Time) -> Optio
     let quorum = node.quorum();
     let reason = match quorum.roster() {
         _ if node.me().is_none() || quorum.reason() == Reason::NotJoined => {
-            errors::explain_rejection(node, &Rejected::NotJoined)
+            let reason = errors::explain_rejection(node, &Rejected::NotJoined);
+            warnings::voters(node, voters)
+                .map_or_else(|| reason.clone(), |missing| format!("{reason}; {}", missing.text))
         }
         Some(roster) => (!roster.leased).then(|| NO_LEASES_MESSAGE.to_owned())?,
         None if voters.is_empty() => return None,

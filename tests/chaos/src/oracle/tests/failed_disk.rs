@@ -25,8 +25,10 @@ fn each_leader_change_needs_a_new_commit() {
 }
 
 #[test]
-fn a_failed_disk_excuses_only_its_own_agents_health() {
-    failed().check(50, &[Task::Health(A)]).holds();
-    failed().check(50, &[Task::Health(B)]).fails(Check::AgentUnavailable);
-    failed().change(5, Change::FailedDisk(None)).check(50, &[Task::Health(A)]).fails(Check::AgentUnavailable);
+fn a_failed_disk_excuses_only_its_own_agents_health_and_kv_writes() {
+    for task in [Task::Health, Task::Write] {
+        failed().check(50, &[task(A)]).holds();
+        failed().check(50, &[task(B)]).fails(Check::AgentUnavailable);
+        failed().change(5, Change::FailedDisk(None)).check(50, &[task(A)]).fails(Check::AgentUnavailable);
+    }
 }

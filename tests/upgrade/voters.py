@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Upgrades under lock jobs. Usage: persistent_voters.py OLD_BINARY NEW_BINARY."""
+"""Upgrades under lock jobs. Usage: voters.py OLD_BINARY NEW_BINARY."""
 
 import os
 import subprocess
@@ -54,22 +54,22 @@ def stop_and_start_all(agents: list[Agent]) -> None:
         agent.start(agent.binary)
 
 
-def main() -> None:
-    if len(sys.argv) != 3:
-        sys.exit(__doc__)
-    old, new = (Path(os.path.abspath(argument)) for argument in sys.argv[1:])
-
-    ENV["BRUIT_PERSISTENT_VOTERS"] = "true"
+def upgrade(old: Path, new: Path) -> None:
     has_ended = threading.Event()
     with cluster(old) as agents:
         for agent in agents:
             threading.Thread(target=run_jobs, args=(agent, has_ended), daemon=True).start()
         await_jobs("all start", agents)
 
-        for agent in agents:
+        for index, agent in enumerate(agents):
             agent.stop()
             agent.start(new)
             await_jobs(f"{agent.name} restarts", agents)
+
+            crashing = agents[(index + 1) % len(agents)]
+            crashing.kill()
+            crashing.start(crashing.binary)
+            await_jobs(f"{crashing.name} crashes", agents)
 
             stop_and_start_all(agents)
             count = sum(agent.binary == new for agent in agents)
@@ -77,6 +77,17 @@ def main() -> None:
 
         has_ended.set()
         print(f"{len(read_tokens(agents[0]))} jobs ran, without an overlap")
+
+
+def main() -> None:
+    if len(sys.argv) != 3:
+        sys.exit(__doc__)
+    old, new = (Path(os.path.abspath(argument)) for argument in sys.argv[1:])
+
+    # Without the variable, the voters of 0.1.10 are of its other kind.
+    upgrade(old, new)
+    ENV["BRUIT_PERSISTENT_VOTERS"] = "true"
+    upgrade(old, new)
 
 
 if __name__ == "__main__":
