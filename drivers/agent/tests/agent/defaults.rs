@@ -43,7 +43,8 @@ fn confirmed_kv_writes_survive_a_crash() {
 
     let mut client = Client::connect(&agent.control);
     for number in 0..100 {
-        client.send(&format!(r#"{{"do":"kv_write","writes":[{{"key":"{number}","value":"v"}}]}}"#));
+        client
+            .send(&format!(r#"{{"do":"kv_write","writes":[{{"key":"{number}","value":{{"text":"v"}}}}]}}"#));
     }
     for _ in 0..100 {
         let response = client.read_except(&[]);

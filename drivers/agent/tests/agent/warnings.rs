@@ -4,6 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 
+use crate::locks::lock;
 use crate::support::{Agent, bruit, silent_socket, wait_until};
 
 #[track_caller]
@@ -40,8 +41,7 @@ fn new_voter_says_why_it_waits_for_the_first_roster() {
 
     wait_until("the reason", || agent.cli_ok(&["status"]).contains("no roster for up to").then_some(()));
     assert!(String::from_utf8_lossy(&agent.cli(&["locks"]).stderr).contains("no roster for up to"));
-    for command in [&["lock", "job", "--try", "--", "true"][..], &["can-stop"]] {
-        let output = agent.cli(command);
+    for output in [lock(&agent, &["job", "--try", "--", "true"]), agent.cli(&["can-stop"])] {
         let text = String::from_utf8_lossy(&output.stderr) + String::from_utf8_lossy(&output.stdout);
         assert!(text.contains("members that remember an earlier one") && text.contains("another"), "{text}");
     }

@@ -104,15 +104,17 @@ fn isolated_sender_reports_no_majority_and_hands_over_after_its_return() {
 #[test]
 fn member_that_has_given_a_message_up_does_not_confirm_it() {
     let mut lan = lan(3, BroadcastConfig::relay());
-    lan.dropped_kinds.push(Kind::Publish);
-    lan.send_text(1, "bye");
-    lan.run(5_000);
+    lan.small_mtu.extend([2, 3]);
+    lan.send_text(1, &"x".repeat(900));
+    lan.run(1_000);
+    lan.send_text(1, "later");
+    lan.run(1_000);
 
     // Member 2 reports the loss while it cannot ask the origin. Member 3 is still waiting for the message.
     let paused = lan.nodes.remove(&3).expect("the node runs");
     lan.side.insert(1, 1);
     lan.run(90_000);
-    assert_eq!(lan.delivered(2), ["lost 1-1"]);
+    assert_eq!(lan.delivered(2), ["later", "lost 1-1"]);
 
     lan.side.clear();
     lan.nodes.insert(3, paused);
