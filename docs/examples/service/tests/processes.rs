@@ -56,9 +56,15 @@ fn a_queue_continues_on_another_member_after_a_graceful_stop() {
         ("BRUIT_JOIN", &seeds),
     ];
 
+    // The voters of an earlier run would remember other addresses.
+    let states = concat!(env!("CARGO_TARGET_TMPDIR"), "/orders");
+    _ = std::fs::remove_dir_all(states);
+
     let (sender, orders) = channel();
     let members = [0, 1, 2].map(|index| {
-        let own = [("BRUIT_NAME", ["a", "b", "c"][index]), ("BRUIT_BIND", &addrs[index])];
+        let name = ["a", "b", "c"][index];
+        let state = format!("{states}/{name}");
+        let own = [("BRUIT_NAME", name), ("BRUIT_BIND", &addrs[index]), ("BRUIT_STATE", &state)];
         start(index, &[&common[..], &own].concat(), sender.clone())
     });
 
