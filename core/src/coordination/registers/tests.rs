@@ -2,6 +2,7 @@
 
 mod admin;
 mod availability;
+mod contention;
 #[cfg(any(clippy, not(debug_assertions)))]
 mod creation_model;
 mod failures;

@@ -9,7 +9,9 @@ use crate::api::register::RegisterRequest;
 use crate::base::limits::{REGISTER_CAPACITY_MAX, REGISTER_REQUESTS_MAX};
 use crate::transport::congestion::INITIAL_WINDOW_BYTES;
 
-/// The approximate size of a request without its key and value.
+/// The approximate size of a request's message without the key and the value.
+const MESSAGE_OVERHEAD_BYTES: usize = 44;
+/// The approximate size of a request at the leader without the key and the value.
 const REQUEST_OVERHEAD_BYTES: usize = 96;
 /// Short requests count as this long, so that the initial window has room for `REGISTER_REQUESTS_MAX` of
 /// them.
@@ -20,6 +22,11 @@ const BYTES_MAX: usize = 512 << 10;
 /// Returns the space that a request takes in the window.
 pub(super) fn cost(request: &RegisterRequest) -> usize {
     (request.payload_bytes() + REQUEST_OVERHEAD_BYTES).max(COST_MIN)
+}
+
+/// Returns the space that a request takes on the path to the leader.
+pub(super) const fn encoded_bytes(request: &RegisterRequest) -> usize {
+    request.payload_bytes() + MESSAGE_OVERHEAD_BYTES
 }
 
 /// What a result shows about the leader's load.

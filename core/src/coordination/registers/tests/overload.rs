@@ -140,9 +140,7 @@ fn rounds_stay_short_if_enlarged_ones_outlast_their_callers() {
 #[test]
 #[ignore = "long"]
 fn busy_member_repeats_its_lost_requests() {
-    // These tasks keep the send queue busy. With many more, some requests would wait on the member for most
-    // of their time, and leave none for a repetition.
-    let mut writers = Writers::new(&[4], 500, 500, Duration::from_secs(3));
+    let mut writers = Writers::new(&[4], 1_500, 500, Duration::from_secs(3));
     writers.cluster.lan.limit_uplink(4, 1_000_000);
     writers.run(3_000);
 
@@ -150,6 +148,17 @@ fn busy_member_repeats_its_lost_requests() {
     let results = writers.run(8_000);
     assert_eq!(count(&results, |result| *result == Err(RegisterError::Unknown)), 0);
     assert!(results.len() >= 2_000, "{} results", results.len());
+}
+
+// Rule I14.
+#[test]
+fn short_writes_fill_the_window_of_the_leader() {
+    let mut writers = Writers::new(&[4], 600, 8, Duration::from_secs(10));
+    writers.run(500);
+
+    // The initial window would allow 64 in each of these six cycles.
+    let results = writers.run(500);
+    assert!(results.len() >= 1_500 && results.iter().all(Result::is_ok), "{} results", results.len());
 }
 
 // Rule I14.

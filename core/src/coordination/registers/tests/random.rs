@@ -7,6 +7,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::string::ToString;
 use std::vec::Vec;
+use std::{format, vec};
 
 use super::history::{Call, assert_linearizable};
 use crate::api::action::Notice;
@@ -14,6 +15,7 @@ use crate::api::command::Expect;
 use crate::api::config::RegistersConfig;
 use crate::api::generation::Generation;
 use crate::base::id::{NodeId, Slot};
+use crate::base::limits::REGISTER_REQUESTS_MAX;
 use crate::base::rng::{Rng, Stream};
 use crate::base::time::Time;
 use crate::coordination::registers::codec::Codec as _;
@@ -23,11 +25,15 @@ use crate::coordination::registers::prior_use::PriorUse;
 use crate::coordination::registers::protocol::Protocol;
 use crate::coordination::registers::replica::Replica;
 use crate::coordination::registers::{Fence, RegisterError, RegisterRequest, RegisterResponse};
+use crate::transport::congestion::INITIAL_WINDOW_BYTES;
 
 const MEMBERS: [NodeId; 5] = [NodeId(0), NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
 const GENERATION: Generation = Generation::from_random(0);
 const KEYS: usize = 6;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(800);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(25);
+/// After a loss, each window of results may take this many response timeouts.
+const TIMEOUTS_PER_WINDOW: usize = 3;
 
 enum Event {
     Message { from: NodeId, bytes: Vec<u8> },
@@ -204,7 +210,7 @@ impl World {
             limits: &self.limits,
             request_timeout: REQUEST_TIMEOUT,
             lease_duration: REQUEST_TIMEOUT / 2,
-            response_timeout: Duration::from_millis(25),
+            response_timeout: RESPONSE_TIMEOUT,
             rng: &mut self.rng,
             out: Output::default(),
         };
@@ -414,6 +420,38 @@ impl World {
         assert!(self.current_view.voters.iter().all(|id| self.is_admitted(*id)), "a voter is not admitted");
         assert!(self.events.is_empty(), "idle registers are silent");
     }
+
+    /// Interrupts a batch of requests for a moment, and asserts that all succeed soon afterwards (rule I14).
+    fn assert_short_outage_is_repaired(&mut self) {
+        let member = MEMBERS[self.rng.below(MEMBERS.len())];
+        let bytes = 1 + self.rng.below(900);
+        self.limits = Limits::DEFAULT;
+        self.submit(member, RegisterRequest::put("long", vec![1; bytes]));
+        self.run(100);
+
+        let before = self.event_count;
+        let count = 1 + self.rng.below(REGISTER_REQUESTS_MAX);
+        let write_percent = self.rng.below(2) * 50;
+        for number in 0..count {
+            let write = RegisterRequest::put(format!("batch/{number}"), vec![1; bytes]);
+            let is_write = self.rng.below(100) < write_percent;
+            self.submit(member, if is_write { write } else { RegisterRequest::get("long") });
+        }
+
+        let start = self.rng.next_u64() % 10;
+        self.run(start);
+        self.host(member).is_partitioned = true;
+        self.run(30);
+        self.host(member).is_partitioned = false;
+
+        // One further window is for the poll that the outage has swallowed.
+        let windows = 1 + (count * bytes).div_ceil(INITIAL_WINDOW_BYTES);
+        for _ in 0..windows * TIMEOUTS_PER_WINDOW {
+            self.run(RESPONSE_TIMEOUT.subsec_millis().into());
+        }
+        let open = self.calls.values().filter(|call| call.start > before && call.result.is_err()).count();
+        assert_eq!(open, 0, "of {count} requests for {bytes} bytes");
+    }
 }
 
 /// Runs one seed, and returns the number of acknowledged writes.
@@ -437,6 +475,7 @@ fn run_seed(seed: u64) -> usize {
 
     world.heal();
     world.assert_recovered();
+    world.assert_short_outage_is_repaired();
     for key in (0..KEYS).map(|key| key.to_string()) {
         assert_linearizable(&world.calls.values().filter(|call| call.request.key == key).collect::<Vec<_>>());
     }
@@ -463,6 +502,18 @@ fn registers_are_linearizable_with_overlapping_leaders() {
 #[ignore = "long"]
 fn registers_are_linearizable_in_2_000_random_runs() {
     run_seeds(0..2_000);
+}
+
+// Rule I14.
+#[test]
+fn requests_end_soon_after_a_short_outage() {
+    for seed in 0..20 {
+        let mut world = World::new(seed);
+        world.heal();
+        world.submit(NodeId(0), RegisterRequest::put("key", "first"));
+        world.run(1_000);
+        world.assert_short_outage_is_repaired();
+    }
 }
 
 // Rule A3.

@@ -264,3 +264,15 @@ fn read_waits_until_a_majority_confirms_the_leader() {
     cluster.lan.inbound_blocked.clear();
     assert!(cluster.await_result(3, request).is_ok());
 }
+
+// Rule I8.
+#[test]
+fn occasional_read_takes_two_round_trips() {
+    let mut cluster = Cluster::new();
+    cluster.lan.delay = Duration::from_millis(20);
+    cluster.lan.run(30_000);
+
+    cluster.submit(4, Command::Register(RegisterRequest::get("key")));
+    cluster.lan.run(90);
+    assert_eq!(cluster.lan.nodes[&4].registers().pending(), 0);
+}

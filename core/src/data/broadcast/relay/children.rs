@@ -148,10 +148,9 @@ impl Children {
         self.due.pop().map(|Reverse((_, tag))| tag)
     }
 
-    /// Returns the sorted tags of the parts that were delegated to this member.
-    pub(super) fn tags_of(&self, id: NodeId) -> Vec<u32> {
-        let all = self.open.sorted();
-        all.into_iter().filter(|(_, child)| child.to == id).map(|(tag, _)| *tag).collect()
+    /// Returns the sorted tags of the parts that satisfy `predicate`.
+    pub(super) fn tags_where(&self, predicate: impl Fn(&Child) -> bool) -> Vec<u32> {
+        self.open.keys_where(predicate).into_iter().copied().collect()
     }
 
     pub(super) fn check(&self) {

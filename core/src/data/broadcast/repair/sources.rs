@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use crate::api::config::FirstPhase;
 use crate::base::id::NodeId;
+use crate::base::time::Time;
 use crate::data::broadcast::{BroadcastCtx, has_delegates};
 
 const SOURCES_MAX: usize = 4;
@@ -18,8 +18,8 @@ pub(super) struct Sources {
     origin: NodeId,
     /// The most recent one is last.
     members: SmallVec<[NodeId; SOURCES_MAX]>,
-    /// Whether the relay had delegates at the time of the last choice.
-    has_delegates: bool,
+    /// Whether the origin's stream was arriving through delegates at the time of the last choice.
+    spares_origin: bool,
 }
 
 impl Sources {
@@ -52,30 +52,31 @@ impl Sources {
         self.members.iter().rev().copied()
     }
 
-    /// A gap often comes from a backlog at the origin. Each repair would lengthen that backlog, and so cause
-    /// the next gap. Without delegates, the origin has sent every copy anyway, and the others lack the same
-    /// messages.
+    /// A gap in an arriving stream often comes from a backlog at the origin. Each repair would lengthen that
+    /// backlog, and so cause the next gap. Without delegates, the origin has sent every copy anyway, and the others
+    /// lack the same messages.
     fn may_ask(&self, id: NodeId, attempts: u8) -> bool {
-        !self.has_delegates || attempts >= ATTEMPTS_WITHOUT_ORIGIN || id != self.origin
+        !self.spares_origin || attempts >= ATTEMPTS_WITHOUT_ORIGIN || id != self.origin
     }
 
-    /// Whether a known source would get the request that follows these failed attempts.
-    pub(super) fn has_next(&self, attempts: u8) -> bool {
-        self.latest_first().any(|id| self.may_ask(id, attempts))
+    /// Whether a member is known to have some of the messages, and has not been asked since.
+    pub(super) fn has_next(&self) -> bool {
+        !self.members.is_empty()
     }
 
     /// Chooses the receiver of the next request, and forgets it as a source. `failed` has got the previous
-    /// request.
+    /// request. The origin's stream counts as arriving until `relayed_until`.
     pub(super) fn take_next(
         &mut self,
         failed: Option<NodeId>,
         attempts: u8,
+        relayed_until: Time,
         bcx: &mut BroadcastCtx<'_, '_>,
     ) -> Option<NodeId> {
-        let is_relayed = matches!(bcx.settings().first, FirstPhase::Relay { .. });
-        self.has_delegates = is_relayed && has_delegates(self.origin, bcx.settings(), bcx.peers);
+        let is_arriving = bcx.cx.now < relayed_until;
+        self.spares_origin = is_arriving && has_delegates(self.origin, bcx.settings(), bcx.peers);
 
-        let is_origins_turn = self.has_delegates && attempts == ATTEMPTS_WITHOUT_ORIGIN;
+        let is_origins_turn = self.spares_origin && attempts == ATTEMPTS_WITHOUT_ORIGIN;
         let origin = self.members.iter().position(|id| is_origins_turn && *id == self.origin);
         let index = origin.or_else(|| self.members.iter().rposition(|id| self.may_ask(*id, attempts)));
 

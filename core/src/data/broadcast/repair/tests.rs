@@ -248,8 +248,12 @@ fn later_message_restarts_the_wait_only_if_it_can_be_delivered() {
 
 /// Returns the attempt at which the origin gets a request, after these members have reported the messages.
 /// All deny them later.
-fn attempt_at_origin(members: u64, sources: &[u64]) -> Option<usize> {
+fn attempt_at_origin(members: u64, sources: &[u64], stream_ends_at: Time) -> Option<usize> {
     let mut search = Search::after(members, Duration::from_secs(1));
+    let schedule = search.broadcast.repair.schedules.get_mut(&(ORIGIN, search.epoch)).expect("a schedule");
+    schedule.relayed = 4;
+    schedule.relayed_until = stream_ends_at;
+
     for source in sources {
         let offer = search.offer();
         search.with(|repair, bcx| repair.on_states(NodeId(*source), Purpose::Tell, &[offer], bcx));
@@ -264,14 +268,15 @@ fn attempt_at_origin(members: u64, sources: &[u64]) -> Option<usize> {
 
 // Rule C7.
 #[test]
-fn origin_is_asked_first_only_if_the_relay_has_no_delegates() {
-    assert_eq!(attempt_at_origin(13, &[ORIGIN.0]), Some(1));
-    assert_eq!(attempt_at_origin(14, &[ORIGIN.0]), Some(4));
+fn origin_is_spared_only_while_its_stream_arrives_through_delegates() {
+    assert_eq!(attempt_at_origin(14, &[ORIGIN.0], Time::ZERO), Some(1));
+    assert_eq!(attempt_at_origin(13, &[ORIGIN.0], Time::MAX), Some(1));
+    assert_eq!(attempt_at_origin(14, &[ORIGIN.0], Time::MAX), Some(4));
 }
 
 // Rule C7.
 #[test]
 #[ignore = "long"]
 fn origin_gets_the_fourth_request_among_many_other_sources() {
-    assert_eq!(attempt_at_origin(100, &[ORIGIN.0, 3, 4, 5, 6, 7, 8]), Some(4));
+    assert_eq!(attempt_at_origin(100, &[ORIGIN.0, 3, 4, 5, 6, 7, 8], Time::MAX), Some(4));
 }

@@ -4,7 +4,8 @@ use super::*;
 
 /// Lets member 2 miss 100 messages of two fragments, and runs until the first response begins.
 fn lan_at_first_response() -> Lan {
-    let mut lan = Lan::with(2, &config(BroadcastConfig::relay()));
+    // A relay would still owe these messages, and deliver them itself.
+    let mut lan = Lan::with(2, &config(BroadcastConfig::pull()));
     lan.run(5_000);
 
     lan.dropped_kinds.extend([Kind::Publish, Kind::Request]);
@@ -14,7 +15,9 @@ fn lan_at_first_response() -> Lan {
     lan.run(15_000);
     lan.dropped_kinds.clear();
 
+    let deadline = lan.now + Duration::from_secs(60);
     while lan.nodes[&1].stats().broadcasts_served == 0 {
+        assert!(lan.now < deadline, "a repair begins");
         lan.run(1);
     }
     lan
