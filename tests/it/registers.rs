@@ -2,6 +2,7 @@
 
 #[cfg(any(clippy, not(debug_assertions)))]
 mod counter;
+mod updates;
 
 use core::time::Duration;
 

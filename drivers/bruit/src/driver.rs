@@ -45,6 +45,8 @@ mod shards;
 mod standbys;
 mod subscribers;
 mod supervision;
+mod update_turns;
+mod updates;
 mod wall_clock;
 
 use callers::{Callers, Issuer, StepResult};
@@ -65,6 +67,7 @@ use subscribers::Subscribers;
 pub(crate) use supervision::Supervised;
 use supervision::Supervisors;
 pub(crate) use supervision::{Heartbeat, IfBlocked};
+pub(crate) use update_turns::{Application, Offer, Progress, ProgressCall, Terms};
 use wall_clock::WallClockWatch;
 
 /// The maximum number of queued datagrams that must be sent from a fresh port. See
@@ -180,6 +183,7 @@ impl Driver {
         recorder: Recorder,
         notices_max: Option<usize>,
     ) -> Self {
+        let callers = Callers::new(node.config());
         Self {
             node: NodeCell(Some(Box::new(node))),
             lifecycle: Lifecycle::default(),
@@ -199,7 +203,7 @@ impl Driver {
             has_changed: false,
             monitoring: Monitoring::default(),
             log: LogQueue::default(),
-            callers: Callers::default(),
+            callers,
             lock_users: LockUsers::default(),
             standbys: Standbys::default(),
             shard_users: ShardUsers::default(),
@@ -302,7 +306,7 @@ impl Driver {
         result.unwrap_or_else(|cause| {
             // A queued register request has its caller on another thread, which the panic does not reach.
             if let Issuer::Register(caller) = std::mem::take(issuer) {
-                caller.on_stopped();
+                self.fail_submitted_register_request(caller);
             }
             self.lifecycle.has_panicked = true;
             self.halt();
@@ -559,9 +563,12 @@ impl Driver {
     /// Returns the time of the next tick, or `None` if no tick is scheduled or the node has stopped.
     #[must_use]
     pub(crate) fn next_wake(&self) -> Option<Time> {
-        let own = [self.locks_due(), self.callers.registers.next_deadline(), self.supervisors.next_check];
-        let wake = own.into_iter().chain([self.node.next_wake()]).flatten().min();
-        if self.is_stopped() { None } else { wake }
+        if self.is_stopped() {
+            return None;
+        }
+
+        let own = [self.locks_due(), self.next_register_deadline(), self.supervisors.next_check];
+        own.into_iter().chain([self.node.next_wake()]).flatten().min()
     }
 
     /// Returns [`next_wake`](Self::next_wake), and records that the event loop sleeps until then.
@@ -680,6 +687,7 @@ impl Driver {
     /// Invalidates all fencing tokens, and rejects further events.
     fn halt(&mut self) {
         self.lifecycle.state = RunState::Stopped;
+        self.fail_all_register_requests();
         self.callers.on_stopped();
         self.has_changed = true;
         self.waiters.wake_all();

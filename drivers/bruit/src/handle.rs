@@ -16,4 +16,5 @@ pub(crate) mod singleton;
 pub(crate) mod stats;
 pub(crate) mod tasks;
 pub(crate) mod turn;
+pub(crate) mod update;
 pub(crate) mod voters;

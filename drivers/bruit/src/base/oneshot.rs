@@ -33,6 +33,11 @@ impl<T, E> ResultSender<T, E> {
         self.send_and_wake(result, Waker::wake);
     }
 
+    /// Returns whether the call has been dropped.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
+    }
+
     /// Like [`send`](Self::send), but passes the waker of a waiting task to `wake`.
     pub(crate) fn send_and_wake(self, result: Result<T, E>, wake: impl FnOnce(Waker)) {
         let mut state = self.0.lock();

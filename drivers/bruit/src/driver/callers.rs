@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bruit_core::admin::{AdminError, AdminResponse};
 use bruit_core::requests::{RequestId, TakenRequest};
-use bruit_core::{Answer, PingId, Rejected};
+use bruit_core::{Answer, Config, PingId, Rejected};
 
 use super::PingResult;
 use super::register_callers::{self, RegisterCallers};
@@ -35,7 +35,7 @@ pub(super) struct StepResult {
     pub(super) taken: Option<TakenRequest>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Callers {
     pub(super) registers: RegisterCallers,
     pub(super) requests: BTreeMap<RequestId, RequestCaller>,
@@ -44,6 +44,15 @@ pub(super) struct Callers {
 }
 
 impl Callers {
+    pub(super) fn new(config: &Config) -> Self {
+        Self {
+            registers: RegisterCallers::new(config.registers.effective_timeout(config)),
+            requests: BTreeMap::new(),
+            admin: BTreeMap::new(),
+            pings: BTreeMap::new(),
+        }
+    }
+
     /// Takes over the issuer if the answer has the id of its request.
     pub(super) fn on_accepted(&mut self, answer: Answer, issuer: &mut Issuer) {
         match (std::mem::take(issuer), answer) {
@@ -54,9 +63,8 @@ impl Callers {
         }
     }
 
-    /// Fails all requests, because the node handles no further events.
+    /// Fails the requests to shards and to members, because the node handles no further events.
     pub(super) fn on_stopped(&mut self) {
-        self.registers.on_stopped();
         for caller in std::mem::take(&mut self.requests).into_values() {
             caller.send(Err(RequestError::Unknown));
         }

@@ -1,20 +1,27 @@
 //! Routes the result of each register request to its caller, and queues the requests that exceed the node's
 //! limit. Results bypass the notice queues, which can drop notices.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bruit_core::election::Leadership::{Following, Leading};
 use bruit_core::registers::{
-    RegisterError as ErrorKind, RegisterOp, RegisterRequest, RegisterResponse, RegisterState, RequestId,
+    Dequeued, RegisterError as ErrorKind, RegisterOp, RegisterRequest, RegisterResponse, RegisterState,
+    RequestId,
 };
-use bruit_core::{Command, Event, Field, Notice, Outbox, Rejected};
+use bruit_core::{Command, Event, Notice, Outbox, Rejected, Time};
 
 use super::Driver;
 use super::callers::Issuer;
-use super::register_callers::{CallKind, Caller, QueuedRequest};
-use crate::error::register::{RegisterCall, RegisterError};
+use super::register_callers::{CallKind, Caller, Recipient};
+use super::update_turns::{Application, Offer, ProgressCall, Turns, UpdateId};
+use super::updates::TurnRequest;
+use crate::error::register::{RegisterCall, RegisterError, RegisterResult};
 use crate::platform::simulator::Simulator;
 use crate::subscriptions::notices::DriverNotice;
+
+/// A leader counts as overloaded, and not as silent, for the default timeout divided by this after a result.
+const SERVED_RECENTLY_DIVISOR: u32 = 4;
 
 impl Driver {
     /// Submits a register request, or queues it if too many are in flight.
@@ -37,41 +44,100 @@ impl Driver {
             return RegisterCall::failed(ErrorKind::Rejected(rejected).into());
         }
 
-        let kind = match (&request.op, request.fence) {
-            (RegisterOp::Get | RegisterOp::List, None) => CallKind::Read,
-            (RegisterOp::Get | RegisterOp::List, Some(_)) => CallKind::FencedRead(request.clone()),
-            _ => CallKind::Write,
-        };
+        if self.callers.registers.updates.get(&request.key).is_some() {
+            self.change_turns(&request.key.as_str().into(), out, |turns, _| turns.close_abandoned());
+        }
+
         let (sender, call) = RegisterCall::channel();
-        let waits_until = timeout.map(|timeout| self.clock.now() + timeout.min(self.register_timeout()));
-        self.queue_register_request(request, Caller { kind, waits_until, sender });
+        self.queue_new_register_request(request, timeout, Recipient::Call(sender));
         self.submit_queued_register_requests(out);
         call
     }
 
-    /// Returns a random duration of at most `max`. It is reproducible in a simulation.
-    pub(crate) fn random_delay(&self, max: Duration) -> Duration {
-        self.environment.seed().map_or(max, |[byte, ..]| max * u32::from(byte) / u32::from(u8::MAX))
+    pub(crate) const fn next_update_id(&mut self) -> UpdateId {
+        self.callers.registers.updates.next_id()
+    }
+
+    /// Lets an update wait for its turn.
+    pub(crate) fn apply_for_turn(
+        &mut self,
+        key: &Arc<str>,
+        application: Application,
+        out: &mut Outbox,
+    ) -> ProgressCall {
+        if self.is_stopped() {
+            return ProgressCall::failed(ErrorKind::Rejected(Rejected::Stopped).into());
+        }
+
+        let timeout = application.terms.within.unwrap_or(Duration::MAX).min(self.register_timeout());
+        self.change_turns(key, out, |turns, now| turns.apply(application, timeout, now))
+    }
+
+    pub(crate) fn update_offer(&self, key: &str, id: UpdateId) -> Option<Offer> {
+        self.callers.registers.updates.get(key)?.offer(id)
+    }
+
+    pub(crate) fn propose_update(
+        &mut self,
+        key: &Arc<str>,
+        caller: Application,
+        offer: &Offer,
+        value: Option<&[u8]>,
+        out: &mut Outbox,
+    ) -> Option<ProgressCall> {
+        self.change_turns(key, out, |turns, _| turns.propose(caller, offer, value))
+    }
+
+    pub(crate) fn leave_turns(&mut self, key: &Arc<str>, id: UpdateId, out: &mut Outbox) {
+        self.change_turns(key, out, |turns, _| turns.leave(id));
+    }
+
+    fn change_turns<R>(
+        &mut self,
+        key: &Arc<str>,
+        out: &mut Outbox,
+        input: impl FnOnce(&mut Turns, Time) -> R,
+    ) -> R {
+        let now = self.clock.now();
+        let result = self.callers.registers.updates.change(key, now, |turns| input(turns, now));
+        self.submit_queued_register_requests(out);
+        result
     }
 
     pub(crate) fn register_timeout(&self) -> Duration {
         self.node.config().registers.effective_timeout(self.node.config())
     }
 
+    fn queue_new_register_request(
+        &mut self,
+        request: RegisterRequest,
+        timeout: Option<Duration>,
+        recipient: Recipient,
+    ) {
+        let kind = match (&request.op, request.fence) {
+            (RegisterOp::Get | RegisterOp::List, None) => CallKind::Read,
+            (RegisterOp::Get | RegisterOp::List, Some(_)) => CallKind::FencedRead(request.clone()),
+            _ => CallKind::Write,
+        };
+        let waits_until = timeout.map(|timeout| self.clock.now() + timeout.min(self.register_timeout()));
+        self.queue_register_request(request, Caller { kind, waits_until, recipient });
+    }
+
     fn queue_register_request(&mut self, request: RegisterRequest, caller: Caller) {
         let now = self.clock.now();
-        let delayed_until =
-            self.environment.simulator().and_then(Simulator::request_delay).map(|delay| now + delay);
+        let delay = self.environment.simulator().and_then(Simulator::request_delay).unwrap_or_default();
+        let within = caller.waits_until.map(|until| until.since(now));
+        self.callers.registers.queue.push_delayed((request, caller), within, delay, now);
+    }
 
-        // Half of a caller's time is kept for the node, or an overloaded queue would submit only hopeless
-        // requests.
-        let halfway = caller.waits_until.map(|until| now + until.since(now) / 2);
-        let deadline = halfway.unwrap_or(now + self.register_timeout());
+    fn has_room_for_register_request(&self) -> bool {
+        self.node.registers().pending() < self.node.registers().capacity()
+    }
 
-        let callers = &mut self.callers.registers;
-        callers.last_serial += 1;
-        callers.timeouts.extend(halfway.map(|deadline| (deadline, callers.last_serial)));
-        callers.queue.insert(callers.last_serial, QueuedRequest { request, caller, deadline, delayed_until });
+    pub(super) fn next_register_deadline(&self) -> Option<Time> {
+        let callers = &self.callers.registers;
+        let queue = callers.queue.next_deadline(self.has_room_for_register_request());
+        queue.into_iter().chain(callers.updates.next_deadline()).min()
     }
 
     /// Fails the queued requests that have timed out, and submits those that the node has capacity for.
@@ -80,38 +146,51 @@ impl Driver {
             return;
         }
 
-        while !self.callers.registers.queue.is_empty() {
+        while !(self.callers.registers.queue.is_empty() && self.callers.registers.updates.is_quiet()) {
+            self.continue_updates();
+
             let now = self.clock.now();
-            let has_room = self.node.registers().pending() < self.node.registers().capacity();
-            let Some(QueuedRequest { request, caller, deadline, .. }) =
-                self.callers.registers.pop_due(has_room, self.register_timeout(), now)
-            else {
-                return;
-            };
-
-            if deadline <= now {
-                caller.fail(self.queue_timeout_error());
-                continue;
+            let has_room = self.has_room_for_register_request();
+            match self.callers.registers.queue.pop(has_room, now) {
+                Some(Dequeued::Ready((request, caller))) if !self.callers.registers.is_abandoned(&caller) => {
+                    let command = match caller.waits_until {
+                        Some(until) => Command::RegisterWithin { request, within: until.since(now) },
+                        None => Command::Register(request),
+                    };
+                    self.submit_register_command(command, caller, out);
+                }
+                Some(Dequeued::Ready((_, caller)) | Dequeued::Expired((_, caller))) => {
+                    self.finish_register_request(caller, Err(self.queue_timeout_error()));
+                }
+                None => return,
             }
+        }
+    }
 
-            let command = match caller.waits_until {
-                Some(until) => Command::RegisterWithin { request, within: until.since(now) },
-                None => Command::Register(request),
-            };
-            self.submit_register_command(command, caller, out);
+    /// Handles the deadlines of the updates, and queues their requests.
+    fn continue_updates(&mut self) {
+        let now = self.clock.now();
+        while let Some(key) = self.callers.registers.updates.due_key(now) {
+            let error = self.queue_timeout_error();
+            self.callers.registers.updates.change(&key, now, |turns| turns.expire(&error, now));
+        }
+
+        while let Some(TurnRequest { key, mut request, terms }) = self.callers.registers.updates.pop_request()
+        {
+            request.fence = terms.fence;
+            self.queue_new_register_request(request, terms.within, Recipient::Turn(key));
         }
     }
 
     fn queue_timeout_error(&self) -> RegisterError {
-        let registers = self.node.registers();
-        if registers.state() != Some(RegisterState::Serving) || registers.pending() < registers.capacity() {
-            let state = self.stalled_register_state();
-            return RegisterError::with_member_names(ErrorKind::Unavailable(state), &self.node);
-        }
+        let recently = self.clock.now() - self.register_timeout() / SERVED_RECENTLY_DIVISOR;
+        let is_served = self.callers.registers.served_at.is_some_and(|served_at| served_at >= recently);
 
-        let len = self.node.registers().pending() + self.callers.registers.queue.len() + 1;
-        let overload = Rejected::TooMany { what: Field::RegisterRequests, len, max: registers.capacity() };
-        ErrorKind::Rejected(overload).into()
+        let mut state = self.stalled_register_state();
+        if is_served && let RegisterState::LeaderSilent(leader) = state {
+            state = RegisterState::Overloaded(leader);
+        }
+        RegisterError::with_member_names(ErrorKind::Unavailable(state), &self.node)
     }
 
     /// Returns the most likely reason why a register request has no result yet.
@@ -136,7 +215,8 @@ impl Driver {
         if let Some(Err(rejected)) = answer
             && let Issuer::Register(caller) = issuer
         {
-            caller.fail(RegisterError::with_member_names(rejected.into(), &self.node));
+            let error = RegisterError::with_member_names(rejected.into(), &self.node);
+            self.finish_register_request(caller, Err(error));
         }
     }
 
@@ -152,18 +232,64 @@ impl Driver {
             self.record_schedule(&request.key, &register.value);
         }
 
+        if matches!(
+            result,
+            Ok(_) | Err(ErrorKind::Conflict { .. } | ErrorKind::Unavailable(RegisterState::Overloaded(_)))
+        ) {
+            self.callers.registers.served_at = Some(self.node.now());
+        }
+
         match (result, caller) {
-            (Ok(response), caller) => caller.sender.send(Ok(response)),
             (
                 Err(ErrorKind::Unknown),
-                Caller { kind: CallKind::FencedRead(request), waits_until, sender },
+                Caller { kind: CallKind::FencedRead(request), waits_until, recipient },
             ) => {
-                self.queue_register_request(
-                    request,
-                    Caller { kind: CallKind::RepeatedFencedRead, waits_until, sender },
-                );
+                let caller = Caller { kind: CallKind::RepeatedFencedRead, waits_until, recipient };
+                self.queue_register_request(request, caller);
             }
-            (Err(kind), caller) => caller.fail(RegisterError::with_member_names(kind, &self.node)),
+            (result, caller) => {
+                let result = result.map_err(|kind| RegisterError::with_member_names(kind, &self.node));
+                self.finish_register_request(caller, result);
+            }
         }
+    }
+
+    fn finish_register_request(&mut self, caller: Caller, result: RegisterResult) {
+        let result = result.map_err(|error| caller.qualify(error));
+        match caller.recipient {
+            Recipient::Call(sender) => sender.send(result),
+            Recipient::Turn(key) => {
+                // The delay is reproducible in a simulation.
+                let environment = &self.environment;
+                let jitter = |max: Duration| {
+                    environment.seed().map_or(max, |[byte, ..]| max * u32::from(byte) / u32::from(u8::MAX))
+                };
+                let now = self.clock.now();
+                self.callers
+                    .registers
+                    .updates
+                    .change(&key, now, |turns| turns.on_result(result, jitter, now));
+            }
+        }
+    }
+
+    /// Fails a request that the node may have sent before it stopped.
+    pub(super) fn fail_submitted_register_request(&mut self, caller: Caller) {
+        let is_read = matches!(caller.kind, CallKind::Read);
+        let kind = if is_read { ErrorKind::Rejected(Rejected::Stopped) } else { ErrorKind::Unknown };
+        self.finish_register_request(caller, Err(kind.into()));
+    }
+
+    /// Fails all requests, because the node handles no further events.
+    pub(super) fn fail_all_register_requests(&mut self) {
+        for caller in std::mem::take(&mut self.callers.registers.in_flight).into_values() {
+            self.fail_submitted_register_request(caller);
+        }
+
+        let stopped = RegisterError::from(ErrorKind::Rejected(Rejected::Stopped));
+        for (_, caller) in self.callers.registers.queue.drain() {
+            self.finish_register_request(caller, Err(stopped.clone()));
+        }
+        self.callers.registers.updates.fail_all(&stopped);
     }
 }

@@ -58,5 +58,6 @@ impl Error for RegisterError {}
 
 pub(crate) type RegisterResult = Result<RegisterResponse, RegisterError>;
 
-/// A register request that has started. Either await it or block on it. Dropping it cancels nothing.
+/// A register request that has started. Either await it or block on it. Dropping it withdraws the request
+/// if that is still queued.
 pub(crate) type RegisterCall = Call<RegisterResponse, RegisterError>;

@@ -3,19 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bruit_core::Backoff;
-use bruit_core::Time;
 use bruit_core::registers::{Fence, RegisterError as ErrorKind, RegisterRequest, RegisterState};
 use bruit_core::text::quoted;
 
+use crate::driver::Terms;
 use crate::error::register::{RegisterCall, RegisterError, RegisterResult};
 use crate::handle::shared::{Shared, WakeUp};
+use crate::handle::update::Update;
 
 /// How long a query of the registers' state waits for its test read.
 pub(crate) const REGISTER_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The longest delays after the conflicts of an update. The first is about the duration of a commit.
-const CONFLICT_DELAY: Backoff = Backoff::new(Duration::from_millis(4), Duration::from_millis(500));
 
 #[derive(Clone, Debug)]
 enum Fencing {
@@ -23,15 +20,6 @@ enum Fencing {
     On(Fence),
     /// The lock with this name had no token when the handle was created.
     LockNotHeld(String),
-}
-
-/// The conflicts that one update has had so far.
-#[derive(Debug, Default)]
-#[non_exhaustive]
-pub(crate) struct UpdateConflicts {
-    count: u32,
-    /// The time from which a conflict ends the update.
-    deadline: Option<Time>,
 }
 
 /// Starts register requests, with or without a fence.
@@ -70,20 +58,37 @@ impl<W: WakeUp> RegisterClient<W> {
         Self { shared: Arc::clone(&self.shared), fencing: self.fencing.clone(), timeout: Some(timeout) }
     }
 
-    /// Starts a request, with this client's fence if it has one.
-    pub(crate) fn start(&self, request: RegisterRequest) -> RegisterCall {
-        let request = match &self.fencing {
-            Fencing::Off => request,
-            Fencing::On(fence) => request.fenced(*fence),
+    fn fence(&self) -> Result<Option<Fence>, RegisterError> {
+        match &self.fencing {
+            Fencing::Off => Ok(None),
+            Fencing::On(fence) => Ok(Some(*fence)),
             Fencing::LockNotHeld(name) => {
                 let message = format!(
                     "fenced: the lock {} was not held when `registers` was called; acquire it first",
                     quoted(name)
                 );
-                return RegisterCall::failed(RegisterError::new(ErrorKind::Fenced { by: u64::MAX }, message));
+                Err(RegisterError::new(ErrorKind::Fenced { by: u64::MAX }, message))
             }
-        };
+        }
+    }
+
+    /// Starts a request, with this client's fence if it has one.
+    pub(crate) fn start(&self, mut request: RegisterRequest) -> RegisterCall {
+        match self.fence() {
+            Ok(fence) => request.fence = fence.or(request.fence),
+            Err(error) => return RegisterCall::failed(error),
+        }
         self.shared.change(|driver, out| driver.start_register_request_within(request, self.timeout, out))
+    }
+
+    /// Prepares an update with this client's fence and timeout.
+    ///
+    /// # Errors
+    /// The key is too long, or the client's lock was not held.
+    pub(crate) fn update(&self, key: &str) -> Result<Update<'_, W>, RegisterError> {
+        let terms = Terms { fence: self.fence()?, within: self.timeout, alone: None };
+        RegisterRequest::get(key).validate().map_err(ErrorKind::Rejected)?;
+        Ok(Update::new(&self.shared, key, terms))
     }
 
     /// Starts a read that tests whether the registers serve. Returns `None` if they are not in use, because
@@ -108,42 +113,5 @@ impl<W: WakeUp> RegisterClient<W> {
             _ if driver.is_stopped() => RegisterState::NoLeader,
             _ => driver.stalled_register_state(),
         }
-    }
-
-    /// Returns the delay before an update is retried after `error`.
-    ///
-    /// # Errors
-    /// The error is not a conflict, or the update has had conflicts for `registers.timeout`.
-    pub(crate) fn retry_delay(
-        &self,
-        error: RegisterError,
-        conflicts: &mut UpdateConflicts,
-    ) -> Result<Duration, RegisterError> {
-        if !matches!(error.kind(), ErrorKind::Conflict { .. }) {
-            return Err(error);
-        }
-
-        let delay = self.conflict_delay(conflicts.count);
-        conflicts.count = conflicts.count.saturating_add(1);
-
-        // The time counts from the first conflict, so that a preceding failover does not use it up.
-        let driver = self.shared.lock();
-        let now = driver.clock().now();
-        let remaining = conflicts.deadline.get_or_insert(now + driver.register_timeout()).since(now);
-        if remaining.is_zero() {
-            let message = format!(
-                "conflict: other writes intervened in all {} attempts of the update, which changed nothing; \
-                 retry later, or update the register under a lock",
-                conflicts.count
-            );
-            return Err(RegisterError::new(error.kind().clone(), message));
-        }
-        Ok(delay.min(remaining))
-    }
-
-    /// Returns the delay after a conflict: exponential backoff with full jitter.
-    #[must_use]
-    pub(crate) fn conflict_delay(&self, earlier_conflicts: u32) -> Duration {
-        self.shared.lock().random_delay(CONFLICT_DELAY.nth(earlier_conflicts))
     }
 }

@@ -3,7 +3,6 @@
 use std::error::Error;
 use std::time::{Duration, SystemTime};
 
-use bruit_core::Rejected;
 use bruit_core::registers::RegisterError as ErrorKind;
 
 use crate::error::register::RegisterError;
@@ -64,10 +63,7 @@ pub enum RequestFailure {
 
 impl From<RegisterError> for RequestFailure {
     fn from(error: RegisterError) -> Self {
-        let is_transient = matches!(
-            error.kind(),
-            ErrorKind::Unavailable(_) | ErrorKind::Unknown | ErrorKind::Rejected(Rejected::TooMany { .. })
-        );
+        let is_transient = matches!(error.kind(), ErrorKind::Unavailable(_) | ErrorKind::Unknown);
         if is_transient { Self::Transient(error.to_string()) } else { Self::Fatal(error.to_string()) }
     }
 }

@@ -8,8 +8,8 @@ use bruit_core::registers::{
 };
 use bruit_core::{Expect, Version};
 use tokio::task::coop::cooperative;
-use tokio::time::sleep;
 
+use crate::base::oneshot::Call;
 use crate::error::register::{RegisterCall, RegisterError};
 use crate::handle::registers::RegisterClient;
 use crate::tokio::wake::TaskWakeUp;
@@ -23,8 +23,8 @@ use crate::tokio::wake::TaskWakeUp;
 /// until the first write, each request needs all voters. Voters should have a
 /// [state directory](super::Builder::state_dir).
 ///
-/// A request starts when its future is first polled. **Dropping the future does not cancel the request.**
-/// This handle does not keep the node running.
+/// A request starts when its future is first polled. Dropping the future withdraws a request that still waits in the
+/// handle's queue, but **any other request can still take effect.** This handle does not keep the node running.
 ///
 /// ```no_run
 /// # use std::time::Duration;
@@ -56,7 +56,7 @@ impl Registers {
     register_methods!(async await);
 }
 
-async fn wait(call: RegisterCall) -> Result<RegisterResponse, RegisterError> {
+async fn wait<T>(call: Call<T, RegisterError>) -> Result<T, RegisterError> {
     cooperative(call).await
 }
 

@@ -1,7 +1,6 @@
 //! The blocking handle to the registers.
 
 use std::sync::Arc;
-use std::thread::sleep;
 use std::time::Duration;
 
 use bruit_core::registers::{
@@ -9,6 +8,7 @@ use bruit_core::registers::{
 };
 use bruit_core::{Expect, Version};
 
+use crate::base::oneshot::Call;
 use crate::error::register::{RegisterCall, RegisterError};
 use crate::handle::registers::RegisterClient;
 use crate::udp::wake::ThreadWakeUp;
@@ -60,7 +60,7 @@ impl Registers {
     }
 }
 
-fn wait(call: RegisterCall) -> Result<RegisterResponse, RegisterError> {
+fn wait<T>(call: Call<T, RegisterError>) -> Result<T, RegisterError> {
     call.wait()
 }
 

@@ -22,6 +22,7 @@ mod tasks;
 mod tcp;
 mod tls;
 mod transport;
+mod updates;
 mod voters;
 
 /// Defines one test for each scenario and each combination of drivers. A scenario is a function whose
@@ -143,7 +144,8 @@ conformance! {
     monitoring::readiness_and_metrics_follow_the_member,
     monitoring::a_removed_member_reports_why_it_has_stopped,
     registers::concurrent_register_updates_lose_no_increment,
-    registers::abandoned_register_writes_beyond_the_limit_take_effect,
+    registers::register_writes_beyond_the_limit_take_effect,
+    registers::dropped_register_writes_are_withdrawn_from_the_queue,
     network::datagram_flood_does_not_starve_timers_or_commands,
     network::a_member_can_join_through_a_load_balancer_that_loops_back,
     network::reply_to_temporary_port_reaches_the_node,

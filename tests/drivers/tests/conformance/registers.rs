@@ -1,6 +1,6 @@
 //! Registers.
 
-use std::pin::pin;
+use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -56,16 +56,27 @@ fn increment(count: Option<&[u8]>) -> [u8; 1] {
     [count.map_or(1, |count| count[0] + 1)]
 }
 
-/// Starts many writes of different keys, and abandons their results.
-fn abandon_many_writes(node: &Node) {
-    for request in (0..MANY_REQUESTS).map(|key| RegisterRequest::put(key.to_string(), "v")) {
+/// Starts many writes of different keys. Dropping the result abandons them.
+fn start_many_writes(node: &Node) -> Vec<Pin<Box<dyn Future<Output = bool>>>> {
+    let start = |key: usize| -> Pin<Box<dyn Future<Output = bool>>> {
+        let request = RegisterRequest::put(key.to_string(), "v");
         match node {
-            Node::Udp { bruit, .. } => drop(bruit.registers().start(request)),
+            Node::Udp { bruit, .. } => {
+                let call = bruit.registers().start(request);
+                Box::pin(async { call.await.is_ok() })
+            }
             Node::Tokio { bruit, .. } => {
-                _ = pin!(bruit.registers().request(request)).poll(&mut Context::from_waker(Waker::noop()));
+                let registers = bruit.registers();
+                Box::pin(async move { registers.request(request).await.is_ok() })
             }
         }
+    };
+
+    let mut writes: Vec<_> = (0..MANY_REQUESTS).map(start).collect();
+    for write in &mut writes {
+        _ = write.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     }
+    writes
 }
 
 pub(crate) fn concurrent_register_updates_lose_no_increment(kinds: [DriverKind; 3]) {
@@ -107,16 +118,28 @@ pub(crate) fn an_update_that_always_conflicts_ends_without_a_change([kind, ..]: 
     assert_eq!(call!(a, get("k")).expect("read").expect("a value").value, b"other");
 }
 
-pub(crate) fn abandoned_register_writes_beyond_the_limit_take_effect(kinds: [DriverKind; 3]) {
+pub(crate) fn register_writes_beyond_the_limit_take_effect(kinds: [DriverKind; 3]) {
     let [a, _b, _c] = cluster(kinds, &options(&["c"]));
-    abandon_many_writes(&a);
+    let _writes = start_many_writes(&a);
     until("all keys are written", || call!(a, list("")).expect("listed").len() == MANY_REQUESTS);
+}
+
+pub(crate) fn dropped_register_writes_are_withdrawn_from_the_queue(kinds: [DriverKind; 3]) {
+    let network = MemoryNetwork::new();
+    let nodes = [0, 1].map(|i| start_on(kinds[i], ["a", "b"][i], network.socket(), options(&["a", "b"])));
+    drop(start_many_writes(&nodes[0]));
+    join_all(&nodes);
+
+    // The queue keeps its order, so no write waits there after this one.
+    until("a write", || call!(nodes[0], put("last", "")).is_ok());
+    let keys = call!(nodes[0], list("")).expect("listed").len();
+    assert!(keys <= REGISTER_REQUESTS_MAX + 1, "{keys} keys");
 }
 
 pub(crate) fn a_queued_register_request_times_out_without_a_leader(kinds: [DriverKind; 3]) {
     let register_timeout = Some(Duration::from_millis(100));
     let a = start_alone(kinds[0], Options { register_timeout, ..options(&["a", "absent"]) });
-    abandon_many_writes(&a);
+    let _writes = start_many_writes(&a);
 
     let error = call!(a, put("k", "v")).expect_err("there is no leader");
     assert_eq!(*error.kind(), RegisterErrorKind::Unavailable(RegisterState::NoLeader));
@@ -125,7 +148,7 @@ pub(crate) fn a_queued_register_request_times_out_without_a_leader(kinds: [Drive
 pub(crate) fn a_register_handle_shortens_the_timeout_of_a_queued_request(kinds: [DriverKind; 3]) {
     let a = start_alone(kinds[0], options(&["a", "absent"]));
     let started = Instant::now();
-    abandon_many_writes(&a);
+    let _writes = start_many_writes(&a);
 
     let error = call!(a, within(Duration::from_millis(100)).put("k", "v")).expect_err("there is no leader");
     assert_eq!(*error.kind(), RegisterErrorKind::Unavailable(RegisterState::NoLeader));

@@ -488,7 +488,7 @@ impl Drop for Host {
 
 /// Polls until the condition holds. Panics with `what` on timeout.
 #[track_caller]
-pub(crate) fn until(what: &str, holds: impl Fn() -> bool) {
+pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let started = Instant::now();
     while !holds() {
         assert!(started.elapsed() < TIMEOUT, "{what}");

@@ -3,8 +3,8 @@
 /// Defines the methods that the blocking and the async `Registers` share. The async driver passes `async
 /// await`.
 ///
-/// The type must have a field `client: Arc<RegisterClient<_>>`. The functions `wait`, `wait_timeout` and
-/// `sleep` must be in scope, and so must the types in the signatures.
+/// The type must have a field `client: Arc<RegisterClient<_>>`. The functions `wait` and `wait_timeout`
+/// must be in scope, and so must the types in the signatures.
 macro_rules! register_methods {
     ($($async:tt $await:tt)?) => {
         /// Returns a handle whose requests fail once the registers have recorded a higher token of the same
@@ -25,10 +25,10 @@ macro_rules! register_methods {
 
         /// Returns a handle whose requests each end within `timeout`. It cannot extend `registers.timeout`.
         ///
-        /// Use it instead of abandoning a call, which cancels nothing. A write that cannot be sent in time is
-        /// withdrawn, and fails as `Unavailable` or `Rejected`: it was not applied. Under overload that
-        /// happens early, so that the other writes still succeed. A sent write without a result fails as
-        /// `Unknown`.
+        /// Use it instead of abandoning a call, so that the leader does not work for callers that have given up. A
+        /// write that cannot be sent in time is withdrawn, and fails as `Unavailable`: it was not applied. Under
+        /// overload that happens early, so that the other writes still succeed. A sent write without a result fails
+        /// as `Unknown`.
         #[must_use]
         #[doc(alias("timeout", "deadline"))]
         pub fn within(&self, timeout: ::core::time::Duration) -> Self {
@@ -174,9 +174,13 @@ macro_rules! register_methods {
 
         /// Atomically replaces the value of a register with `change(current)`, and returns the new value.
         ///
+        /// One member's concurrent updates of a key take turns. Those with equal fences and timeouts apply their
+        /// changes one after the other, and share one read and one write. An update waits for its turn for at most
+        /// the timeout of a request.
+        ///
         /// If another write intervenes, the update starts again after a random delay. `change` can therefore
-        /// run several times, and should have no side effects. The last attempt, one read and one write,
-        /// starts at most `registers.timeout` after the first conflict.
+        /// run several times, also on a value that is never stored, and should have no side effects. The update
+        /// gives up at the first conflict that comes `registers.timeout` after its first one.
         ///
         /// # Errors
         ///
@@ -195,15 +199,16 @@ macro_rules! register_methods {
         ///
         /// # Errors
         ///
-        /// Fails like `update`, or if the value is not valid JSON for `T`.
+        /// Fails like `update`. Fails without writing if the current or the new value is not valid JSON for `T`.
         pub $($async)? fn update_json<T: serde::Serialize + serde::de::DeserializeOwned>(
             &self,
             key: impl Into<String>,
             mut change: impl FnMut(Option<T>) -> T,
         ) -> Result<T, crate::error::ValueError> {
-            let change_bytes =
-                move |current: Option<&[u8]>| crate::error::json::to_json(&change(current.map(crate::error::json::from_json).transpose()?));
-            crate::error::json::from_json(&self.try_update(key, change_bytes)$(.$await)??)
+            use crate::error::json::{RoundTrip, from_json};
+
+            let change_bytes = move |current: Option<&[u8]>| RoundTrip::new(change(current.map(from_json).transpose()?));
+            Ok(self.try_update(key, change_bytes)$(.$await)??.decoded)
         }
 
         /// Like [`update`](Self::update), for a function that can fail, such as one that parses the value.
@@ -216,18 +221,33 @@ macro_rules! register_methods {
             key: impl Into<String>,
             mut change: impl FnMut(Option<&[u8]>) -> Result<V, E>,
         ) -> Result<V, E> {
-            let key: String = key.into();
-            let mut conflicts = crate::handle::registers::UpdateConflicts::default();
+            use crate::handle::update::Next;
 
+            let mut update = self.client.update(&key.into())?;
             loop {
-                let current = self.get(key.clone())$(.$await)??;
-                let value = change(current.as_ref().map(|register| register.value.as_slice()))?;
-                let expect = current.map_or(Expect::Nothing, |register| Expect::Version(register.version));
+                let offer = match update.next_step()? {
+                    Next::Change(offer) => offer,
+                    Next::Wait(call) => {
+                        update.on_progress(wait(call)$(.$await)?)?;
+                        continue;
+                    }
+                };
 
-                let request = RegisterRequest::put(key.clone(), value.as_ref()).expect(expect);
-                let Err(error) = self.write(request)$(.$await)? else { return Ok(value) };
-                let delay = self.client.retry_delay(error, &mut conflicts)?;
-                sleep(delay)$(.$await)?;
+                // An error is not kept during the wait, because that would require `E: Send`.
+                let value = match change(offer.value.as_deref()).and_then(|value| update.check(value)) {
+                    Ok(value) => Some(value),
+                    Err(error) if offer.is_confirmed() => return Err(error),
+                    Err(_) => None,
+                };
+
+                let Some(call) = update.propose(&offer, value.as_ref().map(AsRef::as_ref)) else { continue };
+                if update.on_progress(wait(call)$(.$await)?)? {
+                    match value {
+                        Some(value) => return Ok(value),
+                        // The commit has confirmed the value on which the change has failed.
+                        None => drop(update.check::<V, E>(change(offer.value.as_deref())?)?),
+                    }
+                }
             }
         }
 
@@ -246,7 +266,7 @@ macro_rules! register_methods {
         /// | [`Conflict`](RegisterErrorKind::Conflict) | The condition of a write does not hold. |
         /// | [`Fenced`](RegisterErrorKind::Fenced) | A later holder of the lock has used the registers. |
         /// | [`Rejected`](RegisterErrorKind::Rejected) | A limit, no voters, or a stopped node. |
-        /// | [`Unavailable`](RegisterErrorKind::Unavailable) | A timeout without any effect. |
+        /// | [`Unavailable`](RegisterErrorKind::Unavailable) | A timeout or an overload, without any effect. |
         /// | [`Unknown`](RegisterErrorKind::Unknown) | **The request may have taken effect.** Read the key. |
         pub $($async)? fn request(&self, request: RegisterRequest) -> Result<RegisterResponse, RegisterError> {
             wait(self.client.start(request))$(.$await)?
