@@ -2,6 +2,7 @@
 
 mod caller;
 mod holder;
+mod registers;
 mod server;
 mod stock;
 mod writer;
@@ -12,12 +13,13 @@ use bruit_core::{Answer, Command, MemberChange, Node, Notice};
 use super::load::{Load, LoadKind};
 use super::meter::Meter;
 use super::situation::Situation;
-use super::symptom::Symptom;
+use super::symptom::{Subject, Symptom};
 use crate::cluster::{Cluster, id};
 use crate::random::Random;
 use caller::{Attempt, Callers};
 use holder::Holder;
 pub(super) use holder::SINGLETON_LOCK;
+use registers::{RegisterCallers, RegisterTimer};
 use server::Server;
 pub(super) use stock::find_missing_stock;
 pub(super) use writer::Samples;
@@ -32,6 +34,7 @@ pub(super) enum Timer {
     /// It is the turn of the calling task with this index.
     Call(usize),
     Retry(Attempt),
+    Register(RegisterTimer),
     /// A task releases the lock for which it competes.
     Unlock(usize),
     /// The holder requests one of its permanent locks.
@@ -97,6 +100,7 @@ impl<'b> Context<'_, 'b> {
 #[derive(Default)]
 pub(super) struct App {
     callers: Callers,
+    registers: Option<RegisterCallers>,
     holder: Holder,
     server: Server,
     /// A leaving application starts no further operation.
@@ -121,15 +125,22 @@ impl App {
         for load in cx.situation.loads.iter().filter(|load| load.members.contains(&member)) {
             match load.kind {
                 LoadKind::Kv | LoadKind::Maps | LoadKind::Broadcasts => writer::start(load, cx),
-                LoadKind::Requests | LoadKind::Registers | LoadKind::Locks => self.callers.start(load, cx),
+                LoadKind::Requests | LoadKind::Locks => self.callers.start(load, cx),
+                LoadKind::Registers => self.registers = Some(RegisterCallers::start(load, cx)),
                 LoadKind::HeldLocks => self.holder.start(load, cx),
             }
         }
     }
 
+    fn registers(&mut self) -> &mut RegisterCallers {
+        self.registers.as_mut().expect("only the load of registers uses them")
+    }
+
     pub(super) fn on_timer(&mut self, timer: Timer, cx: &mut Context<'_, '_>) {
         match timer {
             Timer::Write(_) | Timer::Call(_) | Timer::Acquire(_) | Timer::Stock(..) if self.is_leaving => {}
+            Timer::Register(RegisterTimer::Turn(_)) if self.is_leaving => {}
+            Timer::Register(timer) => self.registers().on_timer(timer, cx),
             Timer::Write(kind) => writer::on_turn(kind, cx),
             Timer::Call(task) => self.callers.on_turn(task, cx),
             Timer::Retry(attempt) => self.callers.submit(attempt, cx),
@@ -150,7 +161,7 @@ impl App {
             Notice::RequestWaiting { shard, .. } => self.server.take(shard, cx),
             Notice::RequestTaken(request) => self.server.on_taken(request.shard, request.id, cx),
             Notice::RequestEnded { id, result } => self.callers.on_response(id, result, cx),
-            Notice::Register { id, result } => self.callers.on_register(id, result, cx),
+            Notice::Register { id, result } => self.registers().on_result(id, result, cx),
             Notice::Lock { name, state } if holder::is_permanent(&name) => {
                 self.holder.on_lock(&name, state, cx)
             }
@@ -164,6 +175,11 @@ impl App {
 
     /// Returns what this application has been waiting for too long.
     pub(super) fn find_stall(&self, member: usize, now: f64) -> Option<Symptom> {
-        self.holder.find_missing_locks(member).or_else(|| self.callers.find_stall(member, now))
+        let registers = self.registers.as_ref().and_then(RegisterCallers::busy_since);
+        let operations = self.callers.busy_since().chain(registers.map(|since| (LoadKind::Registers, since)));
+        let mut stalls = operations.filter(|(_, since)| now - since > STALL_TIME).map(|(kind, since)| {
+            Symptom::new(Subject::Load(kind), format!("m{member} has waited for {:.0} s", now - since))
+        });
+        self.holder.find_missing_locks(member).or_else(|| stalls.next())
     }
 }

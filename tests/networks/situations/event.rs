@@ -5,12 +5,16 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::deployment::{Deployment, SEEDS};
+use super::load::{Load, Usage};
 use super::service::Service;
 use super::situation::{rounded, whole};
 use crate::random::Random;
 
 /// A rolling restart covers this many members, which bounds its CPU time.
 const ROLLED_MEMBERS_MAX: usize = 4;
+/// One short outage rarely meets a batch. The pause between two is no multiple of a usual period.
+const SHORT_OUTAGES: usize = 12;
+const OUTAGE_PAUSE: f64 = 1.37;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Event {
@@ -31,6 +35,11 @@ pub(super) enum Event {
     },
     /// The link of the leader fails, or of the first member if there is no leader.
     LeaderOutage {
+        duration: f64,
+    },
+    /// The link of a member fails several times, each time for a fraction of a second.
+    ShortOutages {
+        member: usize,
         duration: f64,
     },
     Crash {
@@ -107,6 +116,19 @@ impl Event {
         }
     }
 
+    /// Sometimes generates the event that is hardest for these callers of the registers.
+    pub(super) fn generate_for_callers(random: &mut Random, load: &Load) -> Option<Self> {
+        if load.usage == Usage::Arrivals {
+            let duration = rounded(random.log_uniform(2.0, 8.0));
+            return random.chance(0.5).then_some(Self::Burst { duration });
+        }
+
+        let member = random.pick(&load.members);
+        let duration = rounded(random.log_uniform(0.03, 0.3));
+        let share = if load.usage == Usage::ReadBatches { 0.6 } else { 0.2 };
+        random.chance(share).then_some(Self::ShortOutages { member, duration })
+    }
+
     pub(super) const fn needs_disks(&self) -> bool {
         matches!(self, Self::Restart { .. })
     }
@@ -137,6 +159,12 @@ impl Event {
             Self::Partition { members, duration } => service.partition(members.clone(), *duration),
             Self::LeaderOutage { duration } => {
                 service.partition(vec![service.leader().unwrap_or(0)], *duration)
+            }
+            Self::ShortOutages { member, duration } => {
+                for _ in 0..SHORT_OUTAGES {
+                    service.run_for(OUTAGE_PAUSE);
+                    service.partition(vec![*member], *duration);
+                }
             }
             Self::Crash { member, duration } => {
                 service.crash(*member);
@@ -178,6 +206,9 @@ impl fmt::Display for Event {
             Self::RollingRestart(members) => write!(f, "rolling restart of {members:?}"),
             Self::Partition { members, duration } => write!(f, "partition of {members:?} for {duration} s"),
             Self::LeaderOutage { duration } => write!(f, "outage of the leader for {duration} s"),
+            Self::ShortOutages { member, duration } => {
+                write!(f, "outages of m{member} for {duration} s each")
+            }
             Self::Crash { member, duration } => write!(f, "crash of m{member} for {duration} s"),
             Self::Pause { member, duration } => write!(f, "pause of m{member} for {duration} s"),
             Self::Burst { duration } => write!(f, "burst for {duration} s"),

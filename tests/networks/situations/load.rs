@@ -9,6 +9,10 @@ use crate::random::Random;
 
 /// The keys that a load rewrites take at most this many bytes.
 const WORKING_SET_BYTES_MAX: usize = 1_000_000;
+/// A measurement must cover several batches.
+const BATCH_PERIOD_MAX: f64 = 2.0;
+/// The members that update one key take turns, so each one adds to the latency of all.
+const UPDATING_MEMBERS_MAX: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum LoadKind {
@@ -54,6 +58,20 @@ impl LoadKind {
     }
 }
 
+/// How the callers use the registers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Usage {
+    /// Each task writes its own key, and skips its turns until it has succeeded.
+    #[default]
+    Writes,
+    /// Writes arrive whatever has become of the earlier ones, and are tried once.
+    Arrivals,
+    /// Each member reads all its keys at once, in each period.
+    ReadBatches,
+    /// All members update one key.
+    Updates,
+}
+
 /// One load. Each kind uses only the fields that apply to it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Load {
@@ -73,6 +91,8 @@ pub(super) struct Load {
     pub(super) retry_delay: f64,
     /// The members that submit the operations.
     pub(super) members: Vec<usize>,
+    #[serde(default)]
+    pub(super) usage: Usage,
 }
 
 impl Load {
@@ -125,6 +145,26 @@ impl Load {
             timeout: random.pick(&[None, Some(1.0), Some(1.0), Some(3.0)]),
             retry_delay: random.pick(&[0.1, 0.2, 1.0]),
             members: submitters,
+            usage: Usage::Writes,
+        }
+    }
+
+    /// Gives a load of registers one of the other kinds of callers.
+    pub(super) fn vary_callers(&mut self, random: &mut Random) {
+        self.usage =
+            random.pick(&[Usage::Writes, Usage::Writes, Usage::Arrivals, Usage::ReadBatches, Usage::Updates]);
+        match self.usage {
+            Usage::Writes | Usage::Arrivals if random.chance(0.4) => {
+                self.bytes = whole(random.log_uniform(1.0, 50.0))
+            }
+            Usage::Writes | Usage::Arrivals => {}
+            Usage::ReadBatches => {
+                self.bytes = whole(random.log_uniform(400.0, 900.0));
+                self.period = self.period.min(BATCH_PERIOD_MAX);
+            }
+            Usage::Updates => {
+                self.members = random.sample(self.members.iter().copied(), UPDATING_MEMBERS_MAX)
+            }
         }
     }
 
@@ -148,6 +188,9 @@ impl fmt::Display for Load {
             }
         }
 
+        if self.usage != Usage::Writes {
+            write!(f, " as {:?}", self.usage)?;
+        }
         match self.members[..] {
             [member] => write!(f, " from m{member}")?,
             _ => write!(f, " from {}", self.members.len())?,

@@ -77,11 +77,13 @@ pub(super) struct Meter {
     seconds: VecDeque<Second>,
     /// How often each error or remarkable notice has occurred. These counts only help with a diagnosis.
     pub(super) notes: BTreeMap<String, usize>,
+    /// The register requests that have failed after the whole default timeout.
+    pub(super) timeouts: usize,
 }
 
 impl Meter {
     pub(super) fn new(members: usize) -> Self {
-        let mut meter = Self { members, seconds: VecDeque::new(), notes: BTreeMap::new() };
+        let mut meter = Self { members, seconds: VecDeque::new(), notes: BTreeMap::new(), timeouts: 0 };
         meter.start_second(Traffic::default());
         meter
     }

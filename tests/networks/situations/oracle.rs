@@ -193,7 +193,21 @@ fn try_judge(situation: &Situation, variation: Variation) -> Result<Outcome, Out
     };
 
     service.meter.notes.clear();
+    service.meter.timeouts = 0;
     let (recovery_time, symptoms) = disturb(&mut service, &bounds);
+
+    // The default timeout outlasts a failover, so an outage of a moment must not use it up.
+    let timeouts = service.meter.timeouts;
+    if timeouts > 0 && matches!(situation.events[..], [Event::ShortOutages { .. }]) {
+        let details = format!("{timeouts} register requests have timed out; {:?}", service.meter.notes);
+        return Ok(Outcome {
+            verdict: Verdict::Stuck,
+            calm_traffic: measurement.traffic,
+            fill: rounded(fill),
+            details,
+        });
+    }
+
     let verdict = match recovery_time {
         Some(time) => Verdict::Recovered(rounded(time)),
         None => {

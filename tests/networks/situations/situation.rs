@@ -24,6 +24,7 @@ pub(super) enum Stream {
     Events,
     Calibration,
     Applications,
+    Callers,
 }
 
 impl Stream {
@@ -52,7 +53,7 @@ impl Situation {
     pub(super) fn generate(seed: u64) -> Self {
         let mut deployment = Deployment::generate(&mut Stream::Deployment.of(seed));
         let members = deployment.links.len();
-        let events = Event::generate_all(&mut Stream::Events.of(seed), &deployment);
+        let mut events = Event::generate_all(&mut Stream::Events.of(seed), &deployment);
         if events.iter().any(Event::needs_disks) && deployment.disk_delays.is_empty() {
             deployment.add_fast_disks();
         }
@@ -62,7 +63,14 @@ impl Situation {
         let mut keys = || if random.chance(0.5) { whole(random.log_uniform(0.2, 1.0) * keys_max) } else { 0 };
         let stock = Stock { kv: keys(), each_map: keys() / members };
 
-        let loads = Load::generate_all(&mut Stream::Loads.of(seed), members);
+        let mut loads = Load::generate_all(&mut Stream::Loads.of(seed), members);
+        if let Some(load) = loads.iter_mut().find(|load| load.kind == LoadKind::Registers) {
+            let random = &mut Stream::Callers.of(seed);
+            load.vary_callers(random);
+            if let Some(event) = Event::generate_for_callers(random, load) {
+                events = vec![event];
+            }
+        }
         Self { seed, events, loads, stock, deployment }.with_links_times(1.0)
     }
 

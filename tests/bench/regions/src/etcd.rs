@@ -9,6 +9,7 @@ use http::uri::PathAndQuery;
 use tonic::Request;
 use tonic::transport::Channel;
 
+use crate::counter::{self, KEY};
 use crate::network::{local_address, remote_address};
 use crate::raw::Raw;
 use crate::{MEMBERS, Result, Writer};
@@ -44,7 +45,8 @@ pub(crate) fn start(member: u8, directory: &Path) -> Result<Member> {
 }
 
 fn leads(member: u8) -> bool {
-    let status = Command::new("etcdctl").args(["--endpoints", &client_url(member), "endpoint", "status"]).output();
+    let status =
+        Command::new("etcdctl").args(["--endpoints", &client_url(member), "endpoint", "status"]).output();
     status.is_ok_and(|status| String::from_utf8_lossy(&status.stdout).split(", ").nth(4) == Some("true"))
 }
 
@@ -52,11 +54,21 @@ fn leads(member: u8) -> bool {
 pub(crate) struct Client(tonic::client::Grpc<Channel>);
 
 impl Client {
+    async fn of(member: u8) -> Result<Self> {
+        let channel = Channel::from_shared(client_url(member))?.connect().await?;
+        Ok(Self(tonic::client::Grpc::new(channel)))
+    }
+
+    async fn call(&mut self, path: &'static str, fields: &[Vec<u8>]) -> Result<Bytes> {
+        self.0.ready().await?;
+        let request = Request::new(Bytes::from(fields.concat()));
+        Ok(self.0.unary(request, PathAndQuery::from_static(path), Raw).await?.into_inner())
+    }
+
     pub(crate) async fn of_leader() -> Result<Self> {
         for member in MEMBERS.into_iter().cycle().take(100) {
             if leads(member) {
-                let channel = Channel::from_shared(client_url(member))?.connect().await?;
-                return Ok(Self(tonic::client::Grpc::new(channel)));
+                return Self::of(member).await;
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
@@ -72,9 +84,47 @@ fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
 
 impl Writer for Client {
     async fn put(&mut self, key: &str, value: &[u8]) -> Result<()> {
-        let request = Bytes::from([field(1, key.as_bytes()), field(2, value)].concat());
-        self.0.ready().await?;
-        self.0.unary(Request::new(request), PathAndQuery::from_static("/etcdserverpb.KV/Put"), Raw).await?;
-        Ok(())
+        self.call("/etcdserverpb.KV/Put", &[field(1, key.as_bytes()), field(2, value)]).await.map(drop)
+    }
+}
+
+/// A client that retries a compare-and-set. A failed one returns the current value, which saves a read.
+#[derive(Clone)]
+pub(crate) struct Counter {
+    client: Client,
+    count: u64,
+}
+
+impl Counter {
+    pub(crate) async fn create(member: u8) -> Result<Self> {
+        let mut client = Client::of(member).await?;
+        client.put(KEY, &0_u64.to_be_bytes()).await?;
+        Ok(Self { client, count: 0 })
+    }
+}
+
+impl counter::Counter for Counter {
+    async fn increment(&mut self) -> Result<()> {
+        /// The field that makes a comparison one of values.
+        const TARGET_VALUE: [u8; 2] = [2 << 3, 3];
+        /// The field that follows the header of a response if the comparison has held.
+        const SUCCEEDED: u8 = 2 << 3;
+
+        loop {
+            let key = KEY.as_bytes();
+            let compare =
+                [TARGET_VALUE.to_vec(), field(3, key), field(7, &self.count.to_be_bytes())].concat();
+            let put = field(2, &[field(1, key), field(2, &(self.count + 1).to_be_bytes())].concat());
+            let get = field(1, &field(1, key));
+            let fields = [field(1, &compare), field(2, &put), field(3, &get)];
+            let response = self.client.call("/etcdserverpb.KV/Txn", &fields).await?;
+
+            if response[2 + usize::from(response[1])] == SUCCEEDED {
+                self.count += 1;
+                return Ok(());
+            }
+            // Only the number of keys, in two bytes, follows the value.
+            self.count = u64::from_be_bytes(*response[..response.len() - 2].last_chunk().ok_or("no value")?);
+        }
     }
 }

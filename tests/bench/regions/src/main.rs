@@ -1,5 +1,6 @@
 //! Measures the register writes of bruit and the writes of etcd, with three members that are 80 ms apart.
 
+mod counter;
 mod etcd;
 mod network;
 #[path = "../../requests/src/raw.rs"]
@@ -44,7 +45,13 @@ impl Writer for Bruit {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     if env::args().nth(1).as_deref() != Some("in-namespace") {
-        return Err(Command::new("unshare").arg("--net").arg(env::current_exe()?).arg("in-namespace").exec().into());
+        return Err(Command::new("unshare")
+            .arg("--net")
+            .arg(env::current_exe()?)
+            .arg("in-namespace")
+            .args(env::args().skip(1))
+            .exec()
+            .into());
     }
 
     network::start()?;
@@ -58,6 +65,13 @@ async fn main() -> Result<()> {
     tokio::time::sleep(START_TIME).await;
     members[0].registers().put("first", VALUE).await?;
 
+    if env::args().all(|argument| argument != "counter") {
+        compare_writes(&members).await?;
+    }
+    counter::compare(&members).await
+}
+
+async fn compare_writes(members: &[Bruit]) -> Result<()> {
     println!("| Writers | Loss | bruit: writes per second, median | etcd |\n|--:|--:|--:|--:|");
     for (writers, loss) in RUNS {
         network::LOSS_PER_THOUSAND.store(loss, Ordering::Relaxed);
@@ -100,7 +114,11 @@ async fn measure(writer: &impl Writer, writers: usize) -> Result<String> {
 }
 
 /// Returns the latencies of the writes that end in the period after `counts_from`.
-async fn write_repeatedly(mut writer: impl Writer, key: String, counts_from: Instant) -> Result<Vec<Duration>> {
+async fn write_repeatedly(
+    mut writer: impl Writer,
+    key: String,
+    counts_from: Instant,
+) -> Result<Vec<Duration>> {
     let mut latencies = Vec::new();
     loop {
         let started = Instant::now();

@@ -13,11 +13,11 @@ use std::time::{Duration, Instant};
 use crate::{MEMBERS, Result};
 
 const DEVICE: &str = "regions";
-const DELAY: Duration = Duration::from_millis(40);
 /// The positions of the third byte of the source and of the destination in an IPv4 header.
 const SUBNET_BYTES: (usize, usize) = (14, 18);
 
 pub(crate) static LOSS_PER_THOUSAND: AtomicU32 = AtomicU32::new(0);
+pub(crate) static ROUND_TRIP_MILLIS: AtomicU32 = AtomicU32::new(80);
 
 pub(crate) const fn local_address(member: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 9, 0, member)
@@ -50,7 +50,8 @@ pub(crate) fn start() -> Result<()> {
             let is_ipv4 = buffer[0] >> 4 == 4;
             if is_ipv4 && fastrand::u32(..1_000) >= LOSS_PER_THOUSAND.load(Ordering::Relaxed) {
                 buffer.swap(SUBNET_BYTES.0, SUBNET_BYTES.1);
-                sender.send((Instant::now() + DELAY, buffer[..len].to_vec())).expect("the writer runs");
+                let delay = Duration::from_millis(ROUND_TRIP_MILLIS.load(Ordering::Relaxed).into()) / 2;
+                sender.send((Instant::now() + delay, buffer[..len].to_vec())).expect("the writer runs");
             }
         }
     });

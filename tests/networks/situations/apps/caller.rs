@@ -1,5 +1,4 @@
-//! The tasks that wait for a result: requests to shards, register writes, and locks for which members
-//! compete.
+//! The tasks that wait for a result: requests to shards, and locks for which members compete.
 //!
 //! Each task has a fixed cadence. Requests are independent of each other, and are tried three times. The
 //! other tasks retry until they succeed, and skip their turns meanwhile.
@@ -9,15 +8,13 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bruit_core::locks::LockState;
-use bruit_core::registers::{self, RegisterRequest};
 use bruit_core::requests::{self, ShardRequest};
 use bruit_core::{Answer, Command};
 
 use super::server::SHARD_SET;
-use super::{Context, STALL_TIME, Timer};
+use super::{Context, Timer};
 use crate::situations::load::{Load, LoadKind};
 use crate::situations::situation::whole;
-use crate::situations::symptom::{Subject, Symptom};
 
 const REQUEST_TRIES: usize = 3;
 const DEFAULT_REQUEST_TIMEOUT: f64 = 10.0;
@@ -25,7 +22,7 @@ const LOCK_HOLD_TIME: f64 = 0.005;
 
 struct Task {
     kind: LoadKind,
-    /// The task's register or lock.
+    /// The task's lock.
     name: String,
     period: f64,
     /// The start of the unfinished operation. Always `None` for requests.
@@ -45,7 +42,6 @@ pub(crate) struct Attempt {
 pub(super) struct Callers {
     tasks: Vec<Task>,
     requests: BTreeMap<requests::RequestId, Attempt>,
-    writes: BTreeMap<registers::RequestId, Attempt>,
     locks: BTreeMap<String, Attempt>,
 }
 
@@ -55,13 +51,7 @@ impl Callers {
         let count = if load.kind == LoadKind::Requests { 1.0 } else { (rate * load.period).ceil() };
 
         for number in 0..whole(count) {
-            // Each register has one writer, whereas all members use the same locks.
-            let name = if load.kind == LoadKind::Locks {
-                format!("contended/{number}")
-            } else {
-                format!("{}/{number}", cx.member)
-            };
-
+            let name = format!("contended/{number}");
             let period = count / rate;
             cx.set_first_turn(period, Timer::Call(self.tasks.len()));
             self.tasks.push(Task { kind: load.kind, name, period, busy_since: None });
@@ -87,9 +77,6 @@ impl Callers {
             Some(Answer::RequestStarted(id)) => {
                 self.requests.insert(id, attempt);
             }
-            Some(Answer::Requested(id)) => {
-                self.writes.insert(id, attempt);
-            }
             Some(_) => {
                 self.locks.insert(task.name.clone(), attempt);
             }
@@ -112,20 +99,6 @@ impl Callers {
         cx: &mut Context<'_, '_>,
     ) {
         let attempt = self.requests.remove(&id).expect("a request ends once");
-        self.finish(attempt, result, cx);
-    }
-
-    pub(super) fn on_register<T>(
-        &mut self,
-        id: registers::RequestId,
-        result: Result<T, impl Debug>,
-        cx: &mut Context<'_, '_>,
-    ) {
-        let attempt = self.writes.remove(&id).expect("a write ends once");
-        self.finish(attempt, result, cx);
-    }
-
-    fn finish<T>(&mut self, attempt: Attempt, result: Result<T, impl Debug>, cx: &mut Context<'_, '_>) {
         if let Err(error) = result {
             cx.meter.note(error);
             return self.retry(attempt, cx);
@@ -151,11 +124,9 @@ impl Callers {
         cx.submit(Command::Unlock(task.name.clone()));
     }
 
-    pub(super) fn find_stall(&self, member: usize, now: f64) -> Option<Symptom> {
-        self.tasks.iter().find_map(|task| {
-            let wait = task.busy_since.map(|since| now - since).filter(|wait| *wait > STALL_TIME)?;
-            Some(Symptom::new(Subject::Load(task.kind), format!("m{member} has waited for {wait:.0} s")))
-        })
+    /// Returns the start of each unfinished operation.
+    pub(super) fn busy_since(&self) -> impl Iterator<Item = (LoadKind, f64)> {
+        self.tasks.iter().filter_map(|task| Some((task.kind, task.busy_since?)))
     }
 }
 
@@ -168,14 +139,6 @@ impl Task {
             let key = cx.random.fraction().to_le_bytes();
             let within = Duration::from_secs_f64(timeout.unwrap_or(DEFAULT_REQUEST_TIMEOUT));
             Command::Request(ShardRequest::new(SHARD_SET, key, value).within(within))
-        } else if self.kind == LoadKind::Registers {
-            let request = RegisterRequest::put(self.name.clone(), value);
-            match timeout {
-                Some(timeout) => {
-                    Command::RegisterWithin { request, within: Duration::from_secs_f64(timeout) }
-                }
-                None => Command::Register(request),
-            }
         } else {
             Command::Lock(self.name.clone())
         }
