@@ -44,3 +44,14 @@ tests:
     alert_rule_test:
       - { alertname: BruitScheduleOverdue, eval_time: 1d1h30m }
       - { alertname: BruitScheduleOverdue, eval_time: 1d2h10m, exp_alerts: *overdue }
+
+  - name: an intermediate CA expires soon
+    interval: 5m
+    input_series:
+      - series: bruit_concern{cluster="c", node="a", kind="certificate"}
+        values: 0x11 1x12
+    alert_rule_test:
+      - { alertname: BruitCertificate, eval_time: 1h5m }
+      - alertname: BruitCertificate
+        eval_time: 1h20m
+        exp_alerts: [{ exp_labels: { cluster: c, node: a, kind: certificate, severity: warning } }]

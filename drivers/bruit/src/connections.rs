@@ -1,16 +1,17 @@
 //! Datagrams over TCP or mutual TLS. One thread serves all connections, so both drivers can use them.
 //!
-//! A connection carries datagrams in one direction, from the member that has opened it. Replies go to that
-//! member's listening address, so the core validates addresses as over UDP. Nothing is retried: a failed
-//! connection loses its queue, and a later datagram opens a new one.
+//! A connection carries datagrams from the member that has opened it. Replies go to that member's listening
+//! address, so the core validates addresses as over UDP. They take the same connection only if that address
+//! cannot be dialled. Nothing is retried: a failed connection loses its queue, and a later datagram opens a new one.
 //!
-//! Files: [`frames`] (the format), [`stream`] (a socket with or without TLS), [`connection`], [`worker`] (the
-//! thread), [`hub`] (what it shares with the node), [`status`] (warnings and metrics) and `tls` (the
-//! certificates).
+//! Files: [`frames`] (the format), [`sockets`] (their options), [`stream`] (a socket with or without TLS),
+//! [`connection`], [`worker`] (the thread), [`hub`] (what it shares with the node), [`status`] (warnings and
+//! metrics) and `tls` (the certificates).
 
 mod connection;
 pub(crate) mod frames;
 mod hub;
+mod sockets;
 mod status;
 mod stream;
 #[cfg(feature = "tls-no-provider")]
@@ -24,7 +25,7 @@ use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::{fmt, future, io, thread};
 
-use socket2::{Domain, Type};
+use bruit_core::Config;
 
 use crate::error::StartError;
 use crate::monitoring::health::HealthWarning;
@@ -36,8 +37,6 @@ use hub::{Hub, Limits, lock};
 use stream::Certificates;
 use worker::Worker;
 
-/// The connections that the kernel may hold until the thread accepts them.
-const BACKLOG: i32 = 1_024;
 /// A port that is free for TCP can be in use for UDP, so a migrating member tries this many.
 const FREE_PORT_TRIES: usize = 8;
 
@@ -55,16 +54,17 @@ impl StreamSocket {
         addr: SocketAddr,
         advertised: Option<SocketAddr>,
         transport: &Transport,
-        cluster: &str,
+        config: &Config,
     ) -> Result<Self, StartError> {
-        let certificates = load_certificates(transport, cluster).map_err(unusable_tls)?;
+        let certificates = load_certificates(transport, &config.cluster).map_err(unusable_tls)?;
+        let segment_bytes = sockets::segment_bytes(config.mtu);
 
         let tries = if addr.port() == 0 { FREE_PORT_TRIES } else { 1 };
-        let bind = || bind_ports(addr, transport.accepts(Protocol::Udp));
+        let bind = || bind_ports(addr, transport, segment_bytes);
         let bound = (1..tries).fold(bind(), |bound, _| bound.or_else(|_| bind()));
         let (listener, udp) = bound.map_err(|source| StartError::Bind { addr, source })?;
 
-        Self::start(listener, udp, advertised, transport.clone(), certificates)
+        Self::start(listener, udp, advertised, transport.clone(), certificates, segment_bytes)
             .map_err(|source| StartError::system("start the transport", source))
     }
 
@@ -74,6 +74,7 @@ impl StreamSocket {
         advertised: Option<SocketAddr>,
         transport: Transport,
         certificates: Option<Arc<dyn Certificates>>,
+        segment_bytes: u32,
     ) -> io::Result<Self> {
         let local = canonical(listener.local_addr()?);
         let with_port =
@@ -88,11 +89,13 @@ impl StreamSocket {
             local,
             advertised: advertised.map(canonical).map(with_port),
             process: RandomState::new().hash_one(local),
+            segment_bytes,
             limits: Limits::of_process(),
             outbox: Mutex::default(),
             inbox: Mutex::default(),
             waker: mio::Waker::new(poll.registry(), worker::WAKER)?,
             status: Mutex::default(),
+            has_lost_address: false.into(),
             is_closed: false.into(),
         });
 
@@ -102,23 +105,15 @@ impl StreamSocket {
     }
 }
 
-/// Binds a TCP listener, and a UDP socket on the same port if `has_udp` is set.
-fn bind_ports(addr: SocketAddr, has_udp: bool) -> io::Result<(TcpListener, Option<NodeSocket>)> {
-    let socket = socket2::Socket::new(Domain::for_address(addr), Type::STREAM, None)?;
-    if addr.is_ipv6() {
-        socket.set_only_v6(false)?;
-    }
-
-    // The closed connections of an earlier process would block the port. On Windows they do not, and the
-    // option would permit a second listener.
-    socket.set_reuse_address(cfg!(unix))?;
-    socket.set_nonblocking(true)?;
-    socket.bind(&addr.into())?;
-    socket.listen(BACKLOG)?;
-
-    let listener = TcpListener::from(socket);
+/// Binds a TCP listener, and a UDP socket on the same port if the transport accepts UDP.
+fn bind_ports(
+    addr: SocketAddr,
+    transport: &Transport,
+    segment_bytes: u32,
+) -> io::Result<(TcpListener, Option<NodeSocket>)> {
+    let listener = sockets::listen(addr, segment_bytes)?;
     let local = listener.local_addr()?;
-    Ok((listener, has_udp.then(|| NodeSocket::bind(local)).transpose()?))
+    Ok((listener, transport.accepts(Protocol::Udp).then(|| NodeSocket::bind(local)).transpose()?))
 }
 
 /// Checks the TLS files of a transport as a start would.
@@ -135,6 +130,12 @@ const fn unusable_tls(source: io::Error) -> StartError {
 
 #[cfg(feature = "tls-no-provider")]
 fn load_certificates(transport: &Transport, cluster: &str) -> io::Result<Option<Arc<dyn Certificates>>> {
+    if transport.also_accepted == Some(transport.sent) {
+        return Err(io::Error::other(
+            "a member has one set of TLS files; to accept a second CA, append it to the CA file",
+        ));
+    }
+
     let name = transport.server_name.as_deref().unwrap_or(cluster);
     transport.tls_files.as_ref().map(|files| tls::watch(files, name)).transpose()
 }
@@ -169,6 +170,11 @@ impl Socket for StreamSocket {
 
         if was_empty {
             self.hub.waker.wake()?;
+        }
+
+        // The node diagnoses this error as it does over UDP.
+        if self.hub.has_lost_address.swap(false, Ordering::Relaxed) {
+            return Err(io::ErrorKind::AddrNotAvailable.into());
         }
         Ok(bytes.len())
     }
@@ -240,7 +246,8 @@ mod tests {
     /// On Windows, mio can report an idle socket again and again. `.ci/run windows` runs this test under Wine.
     #[test]
     fn thread_sleeps_while_its_connection_is_idle() -> Result<(), Box<dyn std::error::Error>> {
-        let socket = StreamSocket::bind(([127, 0, 0, 1], 0).into(), None, &Transport::tcp(), "idle")?;
+        let socket =
+            StreamSocket::bind(([127, 0, 0, 1], 0).into(), None, &Transport::tcp(), &Config::lan("idle"))?;
         let turns = || lock(&socket.hub.status).turns;
 
         let _connection = TcpStream::connect(socket.hub.local)?;

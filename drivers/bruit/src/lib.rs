@@ -40,7 +40,9 @@
 //! - `tokio`: the async API, in the module `tokio`.
 //! - `cron`: `Schedule::cron`, for crontab expressions with time zones.
 //! - `tcp`: the transport over TCP.
-//! - `tls`: the transport over mutual TLS. It needs a C compiler.
+//! - `tls`: the transport over mutual TLS, with aws-lc-rs. It needs a C compiler.
+//! - `tls-ring`: the same with ring. **Choose it if your application's own rustls uses ring**, because rustls
+//!   panics in `ClientConfig::builder()` if both providers are enabled and none is installed.
 //! - `tls-no-provider`: the same, for an application that installs a rustls `CryptoProvider` itself.
 //! - `guides`: adds the manual to this documentation, as the module `guides`. It starts with a tutorial.
 #![forbid(unsafe_code)]

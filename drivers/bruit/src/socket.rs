@@ -209,7 +209,8 @@ impl NodeSocket {
 
     /// Returns whether the bound address has been removed from this host.
     pub(crate) fn has_lost_address(&self) -> bool {
-        self.is_os_socket() && !self.local.ip().is_unspecified() && is_foreign(self.local.ip())
+        let is_on_host = self.is_os_socket() || self.connections().is_some();
+        is_on_host && !self.local.ip().is_unspecified() && is_foreign(self.local.ip())
     }
 
     /// Returns whether this socket's datagrams can have this source. The addresses of a custom runtime's host are

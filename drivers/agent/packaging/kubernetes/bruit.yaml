@@ -23,8 +23,8 @@ spec:
   #   kubectl label pods -l 'app in (bruit,bruit-worker,ledger)' bruit-cluster=shop
   selector: { bruit-cluster: shop }
   ports:
-    - { name: gossip, port: 7946, protocol: UDP }
-    - { name: gossip-tcp, port: 7946, protocol: TCP }
+    # UDP needs no entry here, and `kubectl apply` would merge two entries with one number.
+    - { name: tcp-gossip, port: 7946, protocol: TCP }
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -91,8 +91,8 @@ spec:
             # The agent reloads the key file when the secret changes.
             - { name: BRUIT_KEYRING, value: /etc/bruit/keyring }
           ports:
-            - { name: gossip, containerPort: 7946, protocol: UDP }
-            - { name: gossip-tcp, containerPort: 7946, protocol: TCP }
+            # UDP needs no entry here, and `kubectl apply` would merge two entries with one number.
+            - { name: tcp-gossip, containerPort: 7946, protocol: TCP }
             - { name: metrics, containerPort: 7980 }
           # Set no CPU limit, because throttling delays probes and lease renewals. Every member holds the whole KV
           # store and all member maps, and this memory suffices for a full KV store. Raise it for large maps.
@@ -188,8 +188,8 @@ spec:
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
             - { name: BRUIT_KEYRING, value: /etc/bruit/keyring }
           ports:
-            - { name: gossip, containerPort: 7946, protocol: UDP }
-            - { name: gossip-tcp, containerPort: 7946, protocol: TCP }
+            # UDP needs no entry here, and `kubectl apply` would merge two entries with one number.
+            - { name: tcp-gossip, containerPort: 7946, protocol: TCP }
             - { name: metrics, containerPort: 7980 }
           resources:
             requests: { cpu: 100m, memory: 256Mi }

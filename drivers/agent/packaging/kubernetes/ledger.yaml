@@ -45,8 +45,8 @@ spec:
             # The service's own HTTP server, which serves `readiness()` at /health and `metrics()` at /metrics.
             - { name: LEDGER_HTTP, value: "0.0.0.0:8080" }
           ports:
-            - { name: gossip, containerPort: 7946, protocol: UDP }
-            - { name: gossip-tcp, containerPort: 7946, protocol: TCP }
+            # UDP needs no entry here, and `kubectl apply` would merge two entries with one number.
+            - { name: tcp-gossip, containerPort: 7946, protocol: TCP }
             - { name: http, containerPort: 8080 }
           resources:
             requests: { cpu: 100m, memory: 256Mi }

@@ -391,7 +391,12 @@ impl RequestHandler {
     }
 
     fn tags(&self, member: Option<&str>) -> Result<Reply, Refusal> {
-        let id = member.map_or_else(|| Ok(self.bruit.id()), |member| self.find(member))?;
+        // This member has no record until it knows its address.
+        let Some(member) = member else {
+            return Ok(Reply::Tags(self.live_config.lock().tags.tags().clone()));
+        };
+
+        let id = self.find(member)?;
         let member = self.bruit.member(id).ok_or_else(|| format!("{id} is not a known member"))?;
         Ok(Reply::Tags(member.tags.to_map()))
     }

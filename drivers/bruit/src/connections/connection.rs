@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use mio::net::TcpStream;
 
-use super::frames::{self, Answer, Decoder, Frame, Greeting};
+use super::frames::{self, Answer, Decoder, Frame, Greeting, Reply, ReplyDecoder};
 use super::hub::{Hub, Queue};
 use super::stream::Stream;
 use crate::options::Protocol;
@@ -21,28 +21,51 @@ pub(super) const CHUNK_BYTES: usize = 64 << 10;
 /// The bytes that can wait for one connection. That exceeds the core's largest window.
 const QUEUE_BYTES: usize = 3 << 20;
 /// A connection that carries data is polled this often. A proxy would defeat `TCP_USER_TIMEOUT`.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 22;
 
-/// Bursts of long datagrams take a second connection, so that probes and renewals do not wait behind them.
+/// The purpose of a connection to a member.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Lane {
     Main,
+    /// Carries bursts of long datagrams, so that probes and renewals do not wait behind them.
     Bulk,
+    /// Replaces the main connection, unless that one answers its overdue poll first.
+    Spare,
+}
+
+/// The end that has opened the connection.
+pub(super) struct Dialled {
+    pub(super) to: SocketAddr,
+    pub(super) lane: Lane,
+    /// The longest recent time that an answer has taken.
+    pub(super) round_trip: Duration,
+    /// When a spare was last opened for this connection, or for the one that it has replaced.
+    pub(super) spare_opened_at: Option<Instant>,
+    /// Whether the other end has returned a datagram, and so cannot dial this member.
+    pub(super) has_replies: bool,
+    /// Whether the other end has reported that it can neither dial this member nor reply here.
+    pub(super) is_one_way: bool,
+    has_greeted: bool,
+    decoder: ReplyDecoder,
+}
+
+/// The end that has accepted the connection.
+pub(super) struct Accepted {
+    /// The host that has opened the connection, or its proxy.
+    pub(super) source: SocketAddr,
+    pub(super) greeting: Option<Greeting>,
+    /// Whether this member can neither dial the other end nor reply here.
+    pub(super) is_one_way: bool,
+    /// One answer serves all polls, so a peer that does not read causes no backlog.
+    owes_answer: bool,
+    decoder: Decoder,
 }
 
 pub(super) enum End {
-    Sending {
-        to: SocketAddr,
-        lane: Lane,
-        queue: Queue<QUEUE_BYTES>,
-    },
-    /// The sender is known from the greeting on.
-    Receiving {
-        from: Option<SocketAddr>,
-        decoder: Decoder,
-    },
+    Dialled(Dialled),
+    Accepted(Accepted),
 }
 
 /// How far the other end has responded. The last two states contain the answer to a poll.
@@ -61,13 +84,14 @@ enum State {
 pub(super) struct Connection {
     pub(super) stream: Stream,
     pub(super) end: End,
+    pub(super) queue: Queue<QUEUE_BYTES>,
     pub(super) opened_at: Instant,
     pub(super) used_at: Instant,
     /// The time of the latest poll, or of the opening.
     pub(super) polled_at: Instant,
+    /// When a sweep has found that a certificate of this connection has expired, or that the files have changed.
+    pub(super) outdated_at: Option<Instant>,
     state: State,
-    /// The host that has opened an incoming connection, or its proxy.
-    pub(super) source: Option<SocketAddr>,
 }
 
 impl Connection {
@@ -75,39 +99,63 @@ impl Connection {
         Self {
             stream: Stream::new(socket),
             end,
+            queue: Queue::default(),
             opened_at: now,
             used_at: now,
             polled_at: now,
+            outdated_at: None,
             state: State::Opened,
-            source: None,
         }
     }
 
-    pub(super) fn accepted(socket: TcpStream, source: SocketAddr, now: Instant) -> Self {
-        let end = End::Receiving { from: None, decoder: Decoder::default() };
-        Self { source: Some(canonical(source)), ..Self::new(socket, end, now) }
+    pub(super) fn accept(socket: TcpStream, source: SocketAddr, now: Instant) -> Self {
+        let end = Accepted {
+            source: canonical(source),
+            greeting: None,
+            is_one_way: false,
+            owes_answer: false,
+            decoder: Decoder::default(),
+        };
+        Self::new(socket, End::Accepted(end), now)
     }
 
-    /// Starts to connect, and queues the greeting and the first poll.
+    /// Starts to connect.
     pub(super) fn dial(to: SocketAddr, lane: Lane, hub: &Hub, now: Instant) -> io::Result<Self> {
-        let mut connection =
-            Self::new(TcpStream::connect(to)?, End::Sending { to, lane, queue: Queue::default() }, now);
-        let stream = &mut connection.stream;
-        if hub.transport.sent == Protocol::Tls {
-            stream.session = Some(hub.certificates.as_ref().ok_or(ErrorKind::Unsupported)?.client()?);
-        }
+        let end = Dialled {
+            to,
+            lane,
+            round_trip: Duration::ZERO,
+            spare_opened_at: None,
+            has_replies: false,
+            is_one_way: false,
+            has_greeted: false,
+            decoder: ReplyDecoder::default(),
+        };
+        let socket = super::sockets::connect(hub.local, to, hub.segment_bytes)?;
 
-        let mut sender = hub.advertised.unwrap_or(hub.local);
-        if sender.ip().is_unspecified() {
-            sender.set_ip(stream.socket.local_addr()?.ip().to_canonical());
+        let mut connection = Self::new(socket, End::Dialled(end), now);
+        if hub.transport.sent == Protocol::Tls {
+            connection.stream.session =
+                Some(hub.certificates.as_ref().ok_or(ErrorKind::Unsupported)?.client()?);
         }
-        frames::put(&mut stream.unwritten, &Greeting { sender, dialled: to, process: hub.process }.encode());
-        frames::put(&mut stream.unwritten, &[]);
         Ok(connection)
     }
 
+    pub(super) const fn dialled(&self) -> Option<&Dialled> {
+        if let End::Dialled(dialled) = &self.end { Some(dialled) } else { None }
+    }
+
+    pub(super) const fn dialled_mut(&mut self) -> Option<&mut Dialled> {
+        if let End::Dialled(dialled) = &mut self.end { Some(dialled) } else { None }
+    }
+
     pub(super) const fn is_incoming(&self) -> bool {
-        matches!(self.end, End::Receiving { .. })
+        matches!(self.end, End::Accepted(_))
+    }
+
+    /// Returns whether the handshake of TCP has completed.
+    pub(super) fn is_connected(&self) -> bool {
+        self.dialled().is_none_or(|dialled| dialled.has_greeted)
     }
 
     /// Returns whether the other end owes the answer to a poll, or its greeting.
@@ -127,90 +175,121 @@ impl Connection {
 
     /// Returns whether every datagram is written, and every poll answered.
     pub(super) fn is_settled(&self) -> bool {
-        let has_queue = matches!(&self.end, End::Sending { queue, .. } if !queue.is_empty());
-        !has_queue && !self.is_waiting() && self.stream.is_flushed()
+        self.queue.is_empty() && !self.is_waiting() && self.stream.is_flushed()
     }
 
     /// Queues a datagram, and returns how many older ones it displaces.
-    pub(super) fn enqueue(&mut self, bytes: Vec<u8>, now: Instant) -> u64 {
-        let End::Sending { to, queue, .. } = &mut self.end else { unreachable!("only the dialler sends") };
+    pub(super) fn enqueue(&mut self, to: SocketAddr, bytes: Vec<u8>, now: Instant) -> u64 {
         let mut dropped = 0;
-        while !queue.has_room(bytes.len()) && queue.pop().is_some() {
+        while !self.queue.has_room(bytes.len()) && self.queue.pop().is_some() {
             dropped += 1;
         }
-        queue.push(*to, bytes);
-        self.used_at = now;
+        self.queue.push(to, bytes);
 
-        if let State::Confirmed(answer) = self.state
+        if let (End::Dialled(_), State::Confirmed(answer)) = (&self.end, self.state)
             && now - self.polled_at >= POLL_INTERVAL
         {
             frames::put(&mut self.stream.unwritten, &[]);
             self.polled_at = now;
             self.state = State::Polled(answer);
         }
+
+        // Only the dialler's traffic shows that an accepted connection still works.
+        if !self.is_incoming() {
+            self.used_at = now;
+        }
         dropped
     }
 
     /// Writes as much as the socket takes. Datagrams are framed late, so that they can still be dropped.
-    pub(super) fn write(&mut self) -> io::Result<()> {
-        let End::Sending { queue, .. } = &mut self.end else { return self.stream.flush() };
+    pub(super) fn write(&mut self, hub: &Hub) -> io::Result<()> {
+        self.greet_if_connected(hub);
+        if !self.is_connected() {
+            return Ok(());
+        }
 
+        let put = if self.is_incoming() { frames::put_reply } else { frames::put };
         loop {
+            self.answer_polls();
             while self.stream.unwritten.len() < CHUNK_BYTES
-                && let Some((_, bytes)) = queue.pop()
+                && let Some((_, bytes)) = self.queue.pop()
             {
-                frames::put(&mut self.stream.unwritten, &bytes);
+                put(&mut self.stream.unwritten, &bytes);
             }
 
             self.stream.flush()?;
-            if queue.is_empty() || !self.stream.is_flushed() {
+            let owes_answer = matches!(self.end, End::Accepted(Accepted { owes_answer: true, .. }));
+            if self.queue.is_empty() && !owes_answer || !self.stream.is_flushed() {
                 return Ok(());
             }
         }
     }
 
-    /// Reads once, and appends the complete datagrams to `received`. Returns whether the socket may have
-    /// more.
+    /// Queues the greeting and the first poll. On Windows, a socket that still connects has no local address.
+    fn greet_if_connected(&mut self, hub: &Hub) {
+        let End::Dialled(dialled @ Dialled { has_greeted: false, .. }) = &mut self.end else { return };
+        let socket = &self.stream.socket;
+        let local = socket.peer_addr().and_then(|_| socket.local_addr()).map(canonical);
+        let Some(local) = local.ok().filter(|local| !local.ip().is_unspecified()) else { return };
+
+        let mut sender = hub.advertised.unwrap_or(hub.local);
+        if sender.ip().is_unspecified() {
+            sender.set_ip(local.ip());
+        }
+
+        let greeting = Greeting { sender, dialled: dialled.to, process: hub.process, takes_replies: true };
+        frames::put(&mut self.stream.unwritten, &greeting.encode());
+        frames::put(&mut self.stream.unwritten, &[]);
+        dialled.has_greeted = true;
+    }
+
+    fn answer_polls(&mut self) {
+        let answer = if self.is_alias() { Answer::Alias } else { Answer::Direct };
+        if let End::Accepted(accepted) = &mut self.end
+            && self.stream.unwritten.len() < CHUNK_BYTES
+            && std::mem::take(&mut accepted.owes_answer)
+        {
+            self.stream.unwritten.push(answer as u8);
+            if accepted.is_one_way && accepted.greeting.is_some_and(|greeting| greeting.takes_replies) {
+                self.stream.unwritten.push(frames::ONE_WAY);
+            }
+        }
+    }
+
+    /// Reads once, and returns the complete datagrams. Returns `None` if the socket has nothing.
     pub(super) fn read(
         &mut self,
         hub: &Hub,
         buffer: &mut [u8],
-        received: &mut Vec<(SocketAddr, Vec<u8>)>,
         now: Instant,
-    ) -> io::Result<bool> {
-        let Some(bytes) = self.stream.read(buffer)? else { return Ok(false) };
+    ) -> io::Result<Option<Vec<Vec<u8>>>> {
+        // A connection can be closed before it has been seen to be writable.
+        self.greet_if_connected(hub);
+
+        let Some(bytes) = self.stream.read(buffer)? else { return Ok(None) };
         if self.state == State::Opened {
             self.state = State::Handshaking;
             self.on_first_byte(bytes[0], hub)?;
         }
 
         let bytes = self.stream.decrypt(bytes)?;
-        let End::Receiving { decoder, .. } = &mut self.end else {
-            return self.on_answers(&bytes).map(|()| true);
-        };
-
-        for frame in decoder.feed(&bytes)? {
-            self.used_at = now;
-            match (frame, &self.end) {
-                (Frame::Greeting(greeting), _) => self.on_greeting(greeting, hub)?,
-                // One answer serves all polls, so a peer that does not read causes no backlog.
-                (Frame::Poll, _) => {
-                    self.stream.unwritten =
-                        vec![if self.is_alias() { Answer::Alias } else { Answer::Direct } as u8];
-                }
-                (Frame::Datagram(bytes), End::Receiving { from: Some(from), .. }) => {
-                    received.push((*from, bytes))
-                }
-                (Frame::Datagram(_), _) => unreachable!("the greeting comes first"),
+        match &mut self.end {
+            End::Dialled(dialled) => {
+                let replies =
+                    dialled.decoder.feed(&bytes).map_err(|error| io::Error::new(MISMATCH, error))?;
+                Ok(Some(self.on_replies(replies, now)))
+            }
+            End::Accepted(accepted) => {
+                let frames = accepted.decoder.feed(&bytes)?;
+                self.on_frames(frames, hub, now).map(Some)
             }
         }
-        Ok(true)
     }
 
     /// Checks that both ends use the same transport, and starts the handshake of an incoming TLS connection.
     fn on_first_byte(&mut self, byte: u8, hub: &Hub) -> io::Result<()> {
         let protocol = match byte {
-            _ if !self.is_incoming() && byte == Answer::OtherTransport as u8 => {
+            frames::OTHER_TRANSPORT if !self.is_incoming() => {
                 return Err(io::Error::new(MISMATCH, format!("it does not accept {}", hub.transport.sent)));
             }
             _ if !self.is_incoming() => return Ok(()),
@@ -220,7 +299,7 @@ impl Connection {
         };
 
         if !hub.transport.accepts(protocol) {
-            _ = self.stream.socket.write(&[Answer::OtherTransport as u8]);
+            _ = self.stream.socket.write(&[frames::OTHER_TRANSPORT]);
             return Err(io::Error::new(
                 MISMATCH,
                 format!("it uses {protocol}, which this member does not accept"),
@@ -232,37 +311,62 @@ impl Connection {
         Ok(())
     }
 
-    fn on_answers(&mut self, answers: &[u8]) -> io::Result<()> {
-        for &answer in answers {
-            let known = [Answer::Direct, Answer::Alias].into_iter().find(|known| *known as u8 == answer);
-            self.state =
-                State::Confirmed(known.ok_or_else(|| io::Error::new(MISMATCH, frames::not_a_member()))?);
+    fn on_replies(&mut self, replies: Vec<Reply>, now: Instant) -> Vec<Vec<u8>> {
+        let mut datagrams = Vec::new();
+        let End::Dialled(dialled) = &mut self.end else { return datagrams };
+
+        for reply in replies {
+            match reply {
+                Reply::Answer(answer) => {
+                    dialled.round_trip = (dialled.round_trip * 7 / 8).max(now - self.polled_at);
+                    dialled.is_one_way = false;
+                    self.state = State::Confirmed(answer);
+                }
+                Reply::OneWay => dialled.is_one_way = true,
+                Reply::Datagram(bytes) => {
+                    dialled.has_replies = true;
+                    self.used_at = now;
+                    datagrams.push(bytes);
+                }
+            }
         }
-        Ok(())
+        datagrams
     }
 
-    fn on_greeting(
-        &mut self,
-        Greeting { mut sender, dialled, process }: Greeting,
-        hub: &Hub,
-    ) -> io::Result<()> {
-        let local = canonical(self.stream.socket.local_addr()?);
-        let source = self.source.ok_or(ErrorKind::NotConnected)?;
-        let is_dialled = |addr: SocketAddr| (addr.ip(), addr.port()) == (dialled.ip(), dialled.port());
+    fn on_frames(&mut self, frames: Vec<Frame>, hub: &Hub, now: Instant) -> io::Result<Vec<Vec<u8>>> {
+        let mut datagrams = Vec::new();
+        let End::Accepted(accepted) = &mut self.end else { return Ok(datagrams) };
 
-        // The core takes a seed for its own address if its Join comes back from there (rule D12). Through a
-        // load balancer, the connection ends at another address than the dialled one.
-        if process == hub.process {
-            sender = if is_dialled(local) { local } else { source };
-        } else if let (SocketAddr::V6(sender), SocketAddr::V6(source)) = (&mut sender, source) {
-            sender.set_scope_id(if sender.ip().is_unicast_link_local() { source.scope_id() } else { 0 });
-        }
+        for frame in frames {
+            self.used_at = now;
+            match frame {
+                Frame::Greeting(greeting) => {
+                    let local = canonical(self.stream.socket.local_addr()?);
+                    let sender = sender_of(&greeting, accepted.source, local, hub);
+                    accepted.greeting = Some(Greeting { sender, ..greeting });
 
-        if let End::Receiving { from, .. } = &mut self.end {
-            *from = Some(sender);
+                    let is_direct = greeting.has_dialled(hub.advertised.unwrap_or(local));
+                    self.state = State::Confirmed(if is_direct { Answer::Direct } else { Answer::Alias });
+                }
+                Frame::Poll => accepted.owes_answer = true,
+                Frame::Datagram(bytes) => datagrams.push(bytes),
+            }
         }
-        let is_direct = is_dialled(hub.advertised.unwrap_or(local));
-        self.state = State::Confirmed(if is_direct { Answer::Direct } else { Answer::Alias });
-        Ok(())
+        Ok(datagrams)
     }
+}
+
+/// Returns the address that stands for the sender of a connection from `source` to `local`.
+fn sender_of(greeting: &Greeting, source: SocketAddr, local: SocketAddr, hub: &Hub) -> SocketAddr {
+    // The core takes a seed for its own address if its Join comes back from there (rule D12). Through a load
+    // balancer, the connection ends at another address than the dialled one.
+    if greeting.process == hub.process {
+        return if greeting.has_dialled(local) { local } else { source };
+    }
+
+    let mut sender = greeting.sender;
+    if let (SocketAddr::V6(sender), SocketAddr::V6(source)) = (&mut sender, source) {
+        sender.set_scope_id(if sender.ip().is_unicast_link_local() { source.scope_id() } else { 0 });
+    }
+    sender
 }

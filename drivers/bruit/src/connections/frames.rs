@@ -1,7 +1,8 @@
 //! The format of a connection, which `docs/internals/wire-format.md` specifies.
 //!
 //! A frame is a length of two bytes, and that many bytes. The first frame is a greeting. Afterwards, an empty
-//! frame is a *poll*, and any other one is a datagram. The only bytes in the other direction are [`Answer`]s.
+//! frame is a *poll*, and any other one is a datagram. The other direction carries each [`Reply`] after a byte
+//! that gives its kind.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,16 +11,30 @@ pub(super) const FRAME_BYTES_MAX: usize = u16::MAX as usize;
 /// A greeting's length therefore starts with 0, which distinguishes it from a TLS handshake.
 const GREETING_BYTES_MAX: usize = 255;
 const GREETING_PREFIX: &str = "bruit-tcp/1 ";
+/// The last field of a greeting whose sender understands all kinds of [`Reply`].
+const REPLIES_OFFER: &str = "replies";
 
-/// The byte that the receiver of a connection sends back.
+/// Ends a connection whose transport the receiver does not accept. No TLS record starts with this byte.
+pub(super) const OTHER_TRANSPORT: u8 = 2;
+/// Precedes the frame of a returned datagram.
+const DATAGRAM: u8 = 3;
+/// Follows an answer if the receiver can neither dial the sender nor return datagrams.
+pub(super) const ONE_WAY: u8 = 4;
+
+/// The byte that answers a poll.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
-    /// Answers a poll.
     Direct = 0,
-    /// Answers a poll, if the dialled address is not the receiver's own. It may be that of a load balancer.
+    /// The dialled address is not the receiver's own. It may be that of a load balancer.
     Alias = 1,
-    /// Ends a connection whose transport the receiver does not accept. No TLS record starts with this byte.
-    OtherTransport = 2,
+}
+
+/// What the receiver of a connection sends back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Reply {
+    Answer(Answer),
+    Datagram(Vec<u8>),
+    OneWay,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,21 +45,34 @@ pub(super) struct Greeting {
     pub(super) dialled: SocketAddr,
     /// A random number, by which a process recognises a connection to itself.
     pub(super) process: u64,
+    /// Whether the receiver may return datagrams over this connection.
+    pub(super) takes_replies: bool,
 }
 
 impl Greeting {
+    /// Compares the dialled address, which has no IPv6 scope.
+    pub(super) fn has_dialled(&self, addr: SocketAddr) -> bool {
+        (addr.ip(), addr.port()) == (self.dialled.ip(), self.dialled.port())
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         // The scope of an IPv6 address has no meaning on another host.
         let [sender, dialled] =
             [self.sender, self.dialled].map(|addr| SocketAddr::new(addr.ip(), addr.port()));
-        format!("{GREETING_PREFIX}{sender} {dialled} {}", self.process).into_bytes()
+        let offer = if self.takes_replies { REPLIES_OFFER } else { "" };
+        format!("{GREETING_PREFIX}{sender} {dialled} {} {offer}", self.process).into_bytes()
     }
 
     /// Ignores further fields, which a later release may add.
     fn decode(bytes: &[u8]) -> Option<Self> {
         let mut fields = str::from_utf8(bytes).ok()?.strip_prefix(GREETING_PREFIX)?.split(' ');
         let mut addr = || fields.next()?.parse().ok().map(|addr: SocketAddr| (addr.ip(), addr.port()).into());
-        Some(Self { sender: addr()?, dialled: addr()?, process: fields.next()?.parse().ok()? })
+
+        // Replies to an unspecified address would reach the receiver's own host.
+        let sender = addr().filter(|sender: &SocketAddr| !sender.ip().to_canonical().is_unspecified())?;
+        let dialled = addr()?;
+        let process = fields.next()?.parse().ok()?;
+        Some(Self { sender, dialled, process, takes_replies: fields.next() == Some(REPLIES_OFFER) })
     }
 }
 
@@ -60,6 +88,12 @@ pub(super) fn put(out: &mut Vec<u8>, bytes: &[u8]) {
     let len = u16::try_from(bytes.len()).expect("longer datagrams are refused");
     out.extend_from_slice(&len.to_be_bytes());
     out.extend_from_slice(bytes);
+}
+
+/// Appends a datagram that the receiver of a connection returns.
+pub(super) fn put_reply(out: &mut Vec<u8>, bytes: &[u8]) {
+    out.push(DATAGRAM);
+    put(out, bytes);
 }
 
 pub(super) fn not_a_member() -> io::Error {
@@ -102,6 +136,43 @@ impl Decoder {
     }
 }
 
+/// Divides the bytes that return over an outgoing connection.
+#[derive(Debug, Default)]
+pub(super) struct ReplyDecoder {
+    /// The start of the next datagram.
+    partial: Vec<u8>,
+}
+
+impl ReplyDecoder {
+    /// Returns the replies that these bytes complete.
+    pub(super) fn feed(&mut self, bytes: &[u8]) -> io::Result<Vec<Reply>> {
+        self.partial.extend_from_slice(bytes);
+        let mut rest = self.partial.as_slice();
+        let mut replies = Vec::new();
+
+        while let Some((&kind, tail)) = rest.split_first() {
+            let (reply, tail) = match kind {
+                _ if kind == Answer::Direct as u8 => (Reply::Answer(Answer::Direct), tail),
+                _ if kind == Answer::Alias as u8 => (Reply::Answer(Answer::Alias), tail),
+                ONE_WAY => (Reply::OneWay, tail),
+                DATAGRAM => {
+                    let Some((len, tail)) = tail.split_first_chunk() else { break };
+                    let Some((frame, tail)) = tail.split_at_checked(u16::from_be_bytes(*len).into()) else {
+                        break;
+                    };
+                    (Reply::Datagram(frame.to_vec()), tail)
+                }
+                _ => return Err(not_a_member()),
+            };
+            replies.push(reply);
+            rest = tail;
+        }
+
+        self.partial.drain(..self.partial.len() - rest.len());
+        Ok(replies)
+    }
+}
+
 /// The body of the fuzz target `frames`. The first byte selects the size of the reads, and whether a valid
 /// greeting precedes the other bytes.
 ///
@@ -126,6 +197,13 @@ pub fn fuzz(data: &[u8]) {
         reads.collect::<Option<Vec<_>>>().map(|reads| reads.concat())
     };
 
+    let decode_replies = |read_bytes: usize| {
+        let mut decoder = ReplyDecoder::default();
+        let reads = data.chunks(read_bytes).map(|read| decoder.feed(read).ok());
+        reads.collect::<Option<Vec<_>>>().map(|reads| reads.concat())
+    };
+    assert_eq!(decode_replies(usize::MAX), decode_replies(1 + usize::from(choice / 2)));
+
     let frames = decode(usize::MAX);
     assert_eq!(frames, decode(1 + usize::from(choice / 2)));
     if let Some([Frame::Greeting(greeting), ..]) = frames.as_deref() {
@@ -140,12 +218,16 @@ mod tests {
     #[test]
     fn frames_follow_a_greeting_with_further_fields() {
         let mut bytes = Vec::new();
-        for frame in [&b"bruit-tcp/1 10.0.0.1:1 10.0.0.2:2 3 later"[..], b"", b"data"] {
+        for frame in [&b"bruit-tcp/1 10.0.0.1:1 10.0.0.2:2 3 replies later"[..], b"", b"data"] {
             put(&mut bytes, frame);
         }
 
-        let greeting =
-            Greeting { sender: ([10, 0, 0, 1], 1).into(), dialled: ([10, 0, 0, 2], 2).into(), process: 3 };
+        let greeting = Greeting {
+            sender: ([10, 0, 0, 1], 1).into(),
+            dialled: ([10, 0, 0, 2], 2).into(),
+            process: 3,
+            takes_replies: true,
+        };
         let frames = Decoder::default().feed(&bytes).expect("valid frames");
         assert_eq!(frames, [Frame::Greeting(greeting), Frame::Poll, Frame::Datagram(b"data".to_vec())]);
 
@@ -158,7 +240,13 @@ mod tests {
 
     #[test]
     fn first_frame_must_be_a_short_greeting() {
-        for bytes in [&b"\x01\x00"[..], b"\0\0", b"\0\x05hello", b"GET / HTTP/1.1"] {
+        for bytes in [
+            &b"\x01\x00"[..],
+            b"\0\0",
+            b"\0\x05hello",
+            b"GET / HTTP/1.1",
+            b"\0\x21bruit-tcp/1 0.0.0.0:1 1.0.0.2:2 3",
+        ] {
             assert!(Decoder::default().feed(bytes).is_err(), "{bytes:?}");
         }
     }

@@ -22,11 +22,15 @@ pub(super) struct Hub {
     pub(super) advertised: Option<SocketAddr>,
     /// The number in this process's greetings.
     pub(super) process: u64,
+    /// The longest TCP segment.
+    pub(super) segment_bytes: u32,
     pub(super) limits: Limits,
     pub(super) outbox: Mutex<Mailbox>,
     pub(super) inbox: Mutex<Inbox>,
     pub(super) waker: mio::Waker,
     pub(super) status: Mutex<Status>,
+    /// Whether a dial has found the bound address missing, and the node has not been told yet.
+    pub(super) has_lost_address: AtomicBool,
     pub(super) is_closed: AtomicBool,
 }
 

@@ -12,7 +12,7 @@ pub(super) trait Certificates: Send + Sync {
     fn client(&self) -> io::Result<Box<dyn Session>>;
     fn server(&self) -> io::Result<Box<dyn Session>>;
     fn warnings(&self) -> Vec<HealthWarning>;
-    /// Returns when this member's certificate expires, in Unix seconds.
+    /// Returns when this member's chain of certificates expires, in Unix seconds.
     fn expiry(&self) -> u64;
 }
 
@@ -20,6 +20,8 @@ pub(super) trait Certificates: Send + Sync {
 pub(super) trait Session: Send {
     /// Returns whether the handshake is complete, and the socket has taken all records.
     fn is_ready(&self) -> bool;
+    /// Returns whether a certificate of either end has expired, or the files have changed, since the handshake.
+    fn is_outdated(&self) -> bool;
     /// Writes pending records, until the socket is full.
     fn write_records(&mut self, socket: &mut TcpStream) -> io::Result<()>;
     /// Encrypts some of these bytes, and returns how many.

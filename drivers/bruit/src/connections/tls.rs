@@ -3,10 +3,12 @@
 //! A certificate proves membership, not identity: it needs the CA's signature and the name that all members
 //! share.
 
+mod certificate;
 mod credentials;
+mod pem;
 
 use std::io::{self, Read as _, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::Duration;
@@ -22,9 +24,16 @@ use super::stream::{Certificates, Session, progress};
 use crate::base::path::anchored;
 use crate::base::text::span;
 use crate::monitoring::health::{HealthWarning, WarningId};
+use certificate::{Certificate, next_expiry};
 use credentials::{Credentials, Files};
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
+/// A certificate causes a warning in the last fifth of its life, but not earlier than this before its end.
+const EXPIRY_WARNING_SECONDS_MAX: u64 = 30 * 86_400;
+/// No handshake lasts this long.
+const HANDSHAKE_SECONDS_MAX: u64 = 60;
+/// The log of a reload names this many CAs. A system's bundle has over a hundred.
+const LOGGED_AUTHORITIES_MAX: usize = 5;
 
 struct Watched {
     files: Files,
@@ -64,48 +73,74 @@ impl Watched {
         Arc::clone(&lock(&self.current))
     }
 
+    fn session(&self, connection: rustls::Connection, credentials: &Arc<Credentials>) -> Box<dyn Session> {
+        let peer = Peer::Unchecked(self.files.name.clone());
+        Box::new(TlsSession { connection, credentials: Arc::downgrade(credentials), peer })
+    }
+
     /// Adopts changed files once they are valid together.
     fn reload(&self) -> io::Result<()> {
         let contents = self.files.read()?;
         if contents != self.current().contents {
             let credentials = self.files.load(contents)?;
+            tracing::info!(target: "bruit::driver", "reloaded the TLS files: {}", summary(&credentials));
             *lock(&self.current) = Arc::new(credentials);
         }
         Ok(())
     }
 
-    /// Warns in the last fifth of the certificate's life.
+    /// Warns before this member's chain expires, and about an expired CA, which rustls would trust forever.
     fn expiry_warning(&self) -> Option<HealthWarning> {
-        let validity = self.current().validity.clone();
-        let left = validity.end.saturating_sub(UnixTime::now().as_secs());
-        if left > validity.end.saturating_sub(validity.start) / 5 {
-            return None;
-        }
+        let (current, now) = (self.current(), UnixTime::now().as_secs());
+        let (first, path) = &current.first_to_expire;
+        let left = first.validity.end.saturating_sub(now);
+        let life = first.validity.end.saturating_sub(first.validity.start);
 
-        let when = match left {
-            0 => "has expired".to_owned(),
-            _ => format!("expires in {}", span(Duration::from_secs(left))),
+        let text = if left == 0 {
+            format!("{} has expired; replace it", describe(first, path))
+        } else if left <= (life / 5).min(EXPIRY_WARNING_SECONDS_MAX) {
+            format!("{} expires in {}; replace it", describe(first, path), span(Duration::from_secs(left)))
+        } else {
+            let expired = current.authorities.iter().find(|authority| authority.validity.end < now)?;
+            format!(
+                "{} has expired, but is still trusted; remove it",
+                describe(expired, &self.files.paths[0])
+            )
         };
-        let text =
-            format!("the certificate in {} {when}; replace it and its key", self.files.paths[1].display());
         Some(HealthWarning::new(WarningId::CertificateExpiring, text))
     }
 }
 
+fn describe(certificate: &Certificate, path: &Path) -> String {
+    format!("the certificate {} in {}", certificate.subject, path.display())
+}
+
+/// Lets an operator verify each step of a rotation.
+fn summary(Credentials { authorities, first_to_expire: (first, path), .. }: &Credentials) -> String {
+    let latest = authorities.iter().skip(authorities.len().saturating_sub(LOGGED_AUTHORITIES_MAX));
+    let names: Vec<String> = latest.map(|ca| format!("{} until {}", ca.subject, ca.end_date)).collect();
+    let omitted = if names.len() < authorities.len() { "..., " } else { "" };
+    format!(
+        "trusted CAs: {} ({omitted}{}); the chain expires on {} with {}",
+        authorities.len(),
+        names.join(", "),
+        first.end_date,
+        describe(first, path)
+    )
+}
+
 impl Certificates for Watched {
     fn client(&self) -> io::Result<Box<dyn Session>> {
+        let credentials = self.current();
         let connection =
-            rustls::ClientConnection::new(Arc::clone(&self.current().client), self.files.name.clone());
-        Ok(Box::new(TlsSession {
-            connection: connection.map_err(io::Error::other)?.into(),
-            unchecked_name: None,
-        }))
+            rustls::ClientConnection::new(Arc::clone(&credentials.client), self.files.name.clone());
+        Ok(self.session(connection.map_err(io::Error::other)?.into(), &credentials))
     }
 
     fn server(&self) -> io::Result<Box<dyn Session>> {
-        let connection = rustls::ServerConnection::new(Arc::clone(&self.current().server));
-        let unchecked_name = Some(self.files.name.clone());
-        Ok(Box::new(TlsSession { connection: connection.map_err(io::Error::other)?.into(), unchecked_name }))
+        let credentials = self.current();
+        let connection = rustls::ServerConnection::new(Arc::clone(&credentials.server));
+        Ok(self.session(connection.map_err(io::Error::other)?.into(), &credentials))
     }
 
     fn warnings(&self) -> Vec<HealthWarning> {
@@ -117,26 +152,49 @@ impl Certificates for Watched {
     }
 
     fn expiry(&self) -> u64 {
-        self.current().validity.end
+        self.current().first_to_expire.0.validity.end
     }
+}
+
+/// The certificates of the other end of a connection.
+enum Peer {
+    /// The first one must have this name. rustls checks only that of a server.
+    Unchecked(ServerName<'static>),
+    /// The other end closes the connection when this member's chain expires, so only this time matters here.
+    ValidUntil(u64),
 }
 
 struct TlsSession {
     connection: rustls::Connection,
-    /// The name that the client's certificate must have, until it is checked. rustls checks only that of a
-    /// server.
-    unchecked_name: Option<ServerName<'static>>,
+    /// The files of the handshake, which a reload drops.
+    credentials: Weak<Credentials>,
+    peer: Peer,
 }
 
 impl TlsSession {
-    fn check_client_name(&mut self) -> Result<(), rustls::Error> {
-        let Some(name) = &self.unchecked_name else { return Ok(()) };
+    fn check_peer(&mut self) -> Result<(), rustls::Error> {
+        let Peer::Unchecked(name) = &self.peer else { return Ok(()) };
         let chain = self.connection.peer_certificates().unwrap_or_default();
         let certificate = chain.first().ok_or(rustls::Error::NoCertificatesPresented)?;
-
         rustls::client::verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
-        self.unchecked_name = None;
+
+        // A certificate that has expired since its verification must count.
+        let verified_at = UnixTime::now().as_secs().saturating_sub(HANDSHAKE_SECONDS_MAX);
+        self.peer = Peer::ValidUntil(next_expiry(chain, verified_at));
         Ok(())
+    }
+}
+
+/// Hides the vectored write of a socket, which can raise SIGPIPE. The plain write cannot.
+struct PlainWrites<'a>(&'a mut TcpStream);
+
+impl io::Write for PlainWrites<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
     }
 }
 
@@ -150,6 +208,10 @@ fn refuse(error: rustls::Error) -> io::Error {
         rustls::Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::DecryptError) => {
             io::Error::new(MISMATCH, "it does not trust the CA of this member's certificate")
         }
+        // Every member has a certificate and TLS 1.3, so this is a monitor or a scanner.
+        error @ (rustls::Error::NoCertificatesPresented | rustls::Error::PeerIncompatible(_)) => {
+            io::Error::other(error)
+        }
         error => io::Error::new(MISMATCH, error),
     }
 }
@@ -159,8 +221,14 @@ impl Session for TlsSession {
         !self.connection.is_handshaking() && !self.connection.wants_write()
     }
 
+    fn is_outdated(&self) -> bool {
+        let has_expired = matches!(self.peer, Peer::ValidUntil(end) if end < UnixTime::now().as_secs());
+        has_expired || self.credentials.strong_count() == 0
+    }
+
     fn write_records(&mut self, socket: &mut TcpStream) -> io::Result<()> {
-        while self.connection.wants_write() && progress(self.connection.write_tls(socket))?.is_some() {}
+        let mut socket = PlainWrites(socket);
+        while self.connection.wants_write() && progress(self.connection.write_tls(&mut socket))?.is_some() {}
         Ok(())
     }
 
@@ -176,7 +244,7 @@ impl Session for TlsSession {
             if self.connection.is_handshaking() {
                 continue;
             }
-            self.check_client_name().map_err(refuse)?;
+            self.check_peer().map_err(refuse)?;
 
             let start = plaintext.len();
             plaintext.resize(start + state.plaintext_bytes_to_read(), 0);

@@ -1,5 +1,7 @@
 //! The thread that accepts, opens, reads and writes the connections.
 
+mod callers;
+mod dials;
 mod lanes;
 mod sweep;
 
@@ -15,11 +17,15 @@ use mio::event::Event;
 use mio::net::{TcpListener, UdpSocket};
 use mio::{Events, Interest, Poll, Token};
 
-use super::connection::{CHUNK_BYTES, Connection, End, Lane, MISMATCH};
+use super::connection::{CHUNK_BYTES, Connection, Dialled, End, Lane, MISMATCH};
 use super::hub::{Hub, Inbox, lock};
+use super::status::Fault;
 use crate::base::text::harmless;
+use crate::options::Protocol;
+use callers::{Call, Callers, Route};
+use dials::needs_spare_at;
 use lanes::Lanes;
-use sweep::{ALIAS_LIFE, REDIAL_PAUSE, STALL_TIMEOUT};
+use sweep::STALL_TIMEOUT;
 
 pub(super) const WAKER: Token = Token(0);
 const LISTENER: Token = Token(1);
@@ -33,6 +39,19 @@ fn needs_read(event: &Event) -> bool {
     event.is_readable() || event.is_read_closed() || event.is_error()
 }
 
+/// Returns what the failure of an outgoing connection shows, if the connection had opened.
+fn fault_of(connection: &Connection, error: &io::Error) -> Option<Fault> {
+    let is_closed =
+        matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe);
+    if !connection.is_connected() {
+        None
+    } else if error.kind() == ErrorKind::TimedOut {
+        Some(Fault::Stalls)
+    } else {
+        (is_closed && !connection.is_confirmed()).then_some(Fault::Closes)
+    }
+}
+
 pub(super) struct Worker {
     hub: Arc<Hub>,
     poll: Poll,
@@ -44,6 +63,7 @@ pub(super) struct Worker {
     /// The addresses to which a connection has recently failed.
     failed_at: HashMap<SocketAddr, Instant>,
     lanes: Lanes,
+    callers: Callers,
     last_token: Token,
     /// The datagrams of the current turn.
     received: Vec<(SocketAddr, Vec<u8>)>,
@@ -83,6 +103,7 @@ impl Worker {
             outgoing: HashMap::new(),
             failed_at: HashMap::new(),
             lanes: Lanes::default(),
+            callers: Callers::default(),
             last_token: DATAGRAMS,
             received: Vec::new(),
             buffer: vec![0; CHUNK_BYTES],
@@ -164,37 +185,23 @@ impl Worker {
         let mut dropped = 0;
 
         while let Some((to, bytes)) = outbox.pop() {
-            let lane = self.lanes.choose(to, bytes.len(), now);
-            let token = self.outgoing.get(&(to, lane)).copied().or_else(|| self.dial(to, lane, now));
+            let token = self.connection_to(to, bytes.len(), now);
             let connection = token.and_then(|token| self.connections.get_mut(&token));
-            dropped += connection.map_or(1, |connection| connection.enqueue(bytes, now));
+            dropped += connection.map_or(1, |connection| connection.enqueue(to, bytes, now));
             to_write.extend(token);
         }
 
         for token in to_write {
             let Some(connection) = self.connections.get_mut(&token) else { continue };
-            let deadline = connection.is_waiting().then_some(connection.polled_at + STALL_TIMEOUT);
-            match (connection.write(), deadline) {
+            let stalls_at = connection.is_waiting().then_some(connection.polled_at + STALL_TIMEOUT);
+            let deadline = stalls_at.into_iter().chain(needs_spare_at(connection)).min();
+            match (connection.write(&self.hub), deadline) {
                 (Err(error), _) => self.fail(token, &error, now),
                 (Ok(()), Some(deadline)) => self.sweep_by(deadline),
                 (Ok(()), None) => {}
             }
         }
         lock(&self.hub.status).dropped_datagrams += dropped;
-    }
-
-    fn dial(&mut self, to: SocketAddr, lane: Lane, now: Instant) -> Option<Token> {
-        if self.failed_at.get(&to).is_some_and(|at| now - *at < REDIAL_PAUSE) {
-            return None;
-        }
-        self.limit(self.hub.limits.connections - 1, |connection| !connection.is_incoming());
-        lock(&self.hub.status).dials += 1;
-
-        let added = Connection::dial(to, lane, &self.hub, now).and_then(|connection| self.add(connection));
-        let token = added.inspect_err(|error| self.on_dial_error(to, error, now)).ok()?;
-        self.outgoing.insert((to, lane), token);
-        self.sweep_by(now + ALIAS_LIFE);
-        Some(token)
     }
 
     /// Accepts one connection, and returns whether more may be waiting.
@@ -211,7 +218,7 @@ impl Worker {
                 self.limit(self.hub.limits.strangers - 1, |other| {
                     other.is_incoming() && !other.is_confirmed()
                 });
-                _ = self.add(Connection::accepted(socket, source, now));
+                _ = self.add(Connection::accept(socket, source, now));
                 true
             }
             Err(error) => error.kind() == ErrorKind::ConnectionAborted,
@@ -252,50 +259,112 @@ impl Worker {
 
     /// Reads and writes one connection, and returns whether it may have more to read.
     fn serve(&mut self, token: Token, now: Instant) -> bool {
-        let Some(connection) = self.connections.get_mut(&token) else { return false };
-        let was_confirmed = connection.is_confirmed();
-        let read = connection.read(&self.hub, &mut self.buffer, &mut self.received, now);
-        let result = read.and_then(|has_more| connection.write().map(|()| has_more));
-
-        if connection.is_confirmed() && !was_confirmed {
-            self.limit(self.hub.limits.connections, |other| other.is_incoming() && other.is_confirmed());
-        }
+        let result = self.read(token, now).and_then(|has_more| {
+            let Some(connection) = self.connections.get_mut(&token) else { return Ok(false) };
+            connection.write(&self.hub).map(|()| has_more)
+        });
         result.inspect_err(|error| self.fail(token, error, now)).unwrap_or(false)
+    }
+
+    fn read(&mut self, token: Token, now: Instant) -> io::Result<bool> {
+        let Some(connection) = self.connections.get_mut(&token) else { return Ok(false) };
+        let was_confirmed = connection.is_confirmed();
+        let Some(datagrams) = connection.read(&self.hub, &mut self.buffer, now)? else { return Ok(false) };
+        let is_new = connection.is_confirmed() && !was_confirmed;
+
+        let from = match &connection.end {
+            End::Dialled(dialled) => {
+                let &Dialled { to, lane, is_one_way, .. } = dialled;
+                if !connection.is_waiting() {
+                    self.on_answer(to, lane, now);
+                }
+                if is_new {
+                    self.callers.on_reached(to);
+                    lock(&self.hub.status).on_reached(to);
+                }
+                if is_one_way {
+                    lock(&self.hub.status).on_fault(to, Fault::GetsNoResponse, now, now);
+                }
+                to
+            }
+            End::Accepted(accepted) => {
+                let Some(greeting) = accepted.greeting else { return Ok(true) };
+                let protocol =
+                    if connection.stream.session.is_some() { Protocol::Tls } else { Protocol::Tcp };
+                let call = Call { token, greeting, source: accepted.source, protocol };
+                if is_new {
+                    self.limit(self.hub.limits.connections, |other| {
+                        other.is_incoming() && other.is_confirmed()
+                    });
+                }
+                self.on_call(call, now)?
+            }
+        };
+
+        self.received.extend(datagrams.into_iter().map(|bytes| (from, bytes)));
+        Ok(true)
+    }
+
+    /// Returns the source that the core sees for an accepted connection.
+    fn on_call(&mut self, call: Call, now: Instant) -> io::Result<SocketAddr> {
+        let sender = call.greeting.sender;
+        if call.greeting.process == self.hub.process {
+            return Ok(sender);
+        }
+
+        let route = self.callers.on_call(call, self.hub.transport.sent, now);
+        if let Some(Connection { end: End::Accepted(accepted), .. }) = self.connections.get_mut(&call.token) {
+            accepted.is_one_way = route == Route::OneWay;
+        }
+        if self.callers.start_trial(&call.greeting, now) {
+            self.dial(sender, Lane::Main, now);
+        }
+
+        match route {
+            Route::Direct => Ok(sender),
+            Route::Back(source) => Ok(source),
+            Route::OneWay => {
+                lock(&self.hub.status).on_fault(sender, Fault::CannotRespond(call.source.ip()), now, now);
+                Ok(sender)
+            }
+            Route::Taken => Err(ErrorKind::AddrInUse.into()),
+        }
     }
 
     fn close(&mut self, token: Token) -> Option<Connection> {
         let connection = self.connections.remove(&token)?;
-        if let End::Sending { to, lane, .. } = connection.end {
+        if let Some(&Dialled { to, lane, .. }) = connection.dialled() {
             self.outgoing.remove(&(to, lane));
+            if lane == Lane::Main {
+                self.promote_spare(to);
+            }
         }
         Some(connection)
     }
 
     fn fail(&mut self, token: Token, error: &io::Error, now: Instant) {
         self.sweep_by(now + STALL_TIMEOUT);
-        let Some(connection) = self.close(token).filter(|connection| !connection.is_confirmed()) else {
-            return;
-        };
+        let Some(connection) = self.close(token) else { return };
+        if let Some(dialled) = connection.dialled()
+            && let Some(fault) = fault_of(&connection, error)
+        {
+            lock(&self.hub.status).on_fault(dialled.to, fault, connection.opened_at, now);
+        }
 
-        if let End::Sending { to, .. } = connection.end {
-            self.on_dial_error(to, error, now);
-        } else if error.kind() != ErrorKind::UnexpectedEof {
+        match &connection.end {
+            _ if connection.is_confirmed() => self.redial_for_replies(&connection, now),
+            End::Dialled(dialled) => self.on_dial_error(dialled.to, error, now),
             // A connection that only opens and closes is a health check.
-            lock(&self.hub.status).refusals += 1;
-            let source = connection.source.map_or_else(String::new, |addr| format!(" from {}", addr.ip()));
-            self.note_mismatch(&format!("refused a connection{source}"), error, now);
+            End::Accepted(_) if error.kind() == ErrorKind::UnexpectedEof => {}
+            End::Accepted(accepted) => {
+                lock(&self.hub.status).refusals += 1;
+                self.note_mismatch(
+                    &format!("refused a connection from {}", accepted.source.ip()),
+                    error,
+                    now,
+                );
+            }
         }
-    }
-
-    fn on_dial_error(&mut self, to: SocketAddr, error: &io::Error, now: Instant) {
-        // A timeout has been a pause already.
-        if error.kind() != ErrorKind::TimedOut {
-            self.failed_at.insert(to, now);
-            self.sweep_by(now + STALL_TIMEOUT);
-        }
-
-        lock(&self.hub.status).dial_failures += 1;
-        self.note_mismatch(&format!("cannot connect to {to}"), error, now);
     }
 
     fn note_mismatch(&self, what: &str, error: &io::Error, now: Instant) {

@@ -10,7 +10,7 @@ use crate::error::StartError;
 
 /// How the datagrams of a member travel: over UDP, which is the default, over TCP, or over mutual TLS.
 ///
-/// TCP needs the feature `tcp`, and TLS the feature `tls` or `tls-no-provider`. Without it, the member does
+/// TCP needs the feature `tcp`, and TLS the feature `tls`, `tls-ring` or `tls-no-provider`. Without it, the member does
 /// not start. It never falls back to another transport. See the guide "TCP and TLS" for the limits, and for a
 /// migration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,12 +51,15 @@ impl Transport {
         Self { server_name: Some(name.into()), ..self }
     }
 
-    /// Also accepts `other`, while the cluster changes its transport. **Unless both are TLS, a member without
-    /// a certificate can join.**
+    /// Also accepts `other`, while the cluster changes its transport. **A member without a certificate can
+    /// then join.**
+    ///
+    /// A member with two different TLS transports does not start. To accept a second CA, append it to the CA file.
     pub fn also_accept(self, other: Self) -> Self {
         Self {
             sent: self.sent,
-            also_accepted: Some(other.sent).filter(|other| *other != self.sent),
+            also_accepted: Some(other.sent)
+                .filter(|sent| *sent != self.sent || *sent == Protocol::Tls && other != self),
             tls_files: self.tls_files.or(other.tls_files),
             server_name: self.server_name.or(other.server_name),
         }
@@ -72,7 +75,7 @@ impl Transport {
     /// Returns whether every peer needs a certificate.
     #[must_use]
     pub fn is_tls_only(&self) -> bool {
-        (self.sent, self.also_accepted) == (Protocol::Tls, None)
+        !self.accepts(Protocol::Udp) && !self.accepts(Protocol::Tcp)
     }
 
     /// Checks that a member without keys is out of the reach of other hosts, unless they need a certificate.

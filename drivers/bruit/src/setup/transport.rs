@@ -39,8 +39,8 @@ impl Setup {
 
     #[cfg(feature = "tcp")]
     fn bind_listener(&self, addr: SocketAddr) -> Result<NodeSocket, StartError> {
-        let cluster = &self.settings.config.cluster;
-        let socket = crate::connections::StreamSocket::bind(addr, self.advertise, &self.transport, cluster)?;
+        let config = &self.settings.config;
+        let socket = crate::connections::StreamSocket::bind(addr, self.advertise, &self.transport, config)?;
         NodeSocket::with_connections(std::sync::Arc::new(socket))
             .map_err(|source| StartError::Bind { addr, source })
     }

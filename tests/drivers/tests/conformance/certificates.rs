@@ -32,10 +32,26 @@ pub(crate) struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
     pub(crate) fn new() -> Self {
+        Self::with("authority", None, |_| {})
+    }
+
+    /// Creates a root, or an intermediate CA if there is an `issuer`.
+    pub(crate) fn with(
+        name: &str,
+        issuer: Option<&Self>,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.distinguished_name.push(rcgen::DnType::CommonName, "authority");
-        Self(CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key")).expect("a CA"))
+        params.distinguished_name.push(rcgen::DnType::CommonName, name);
+        change(&mut params);
+
+        let key = KeyPair::generate().expect("a key");
+        let signed = match issuer {
+            Some(issuer) => CertifiedIssuer::signed_by(params, key, &issuer.0),
+            None => CertifiedIssuer::self_signed(params, key),
+        };
+        Self(signed.expect("a CA"))
     }
 
     pub(crate) fn pem(&self) -> String {

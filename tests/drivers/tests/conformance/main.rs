@@ -21,6 +21,7 @@ mod support;
 mod tasks;
 mod tcp;
 mod tls;
+mod tls_files;
 mod transport;
 mod updates;
 mod voters;

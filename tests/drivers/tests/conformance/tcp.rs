@@ -17,13 +17,16 @@ pub(crate) fn with(transport: Transport) -> Options {
     Options { transport: Some(transport), ..Options::default() }
 }
 
+pub(crate) fn warning_text(node: &Node, id: WarningId) -> Option<String> {
+    let warnings = on_either!(node, bruit => bruit.metrics()).warnings;
+    warnings.into_iter().find(|warning| warning.id == id).map(|warning| warning.text)
+}
+
 /// Waits for a health warning, and returns its text.
 #[track_caller]
 pub(crate) fn warning(node: &Node, id: WarningId) -> String {
-    let find =
-        || on_either!(node, bruit => bruit.metrics()).warnings.into_iter().find(|warning| warning.id == id);
-    until("the warning appears", || find().is_some());
-    find().expect("the warning lasts").text
+    until("the warning appears", || warning_text(node, id).is_some());
+    warning_text(node, id).expect("the warning lasts")
 }
 
 pub(crate) fn metric(node: &Node, name: &str) -> u64 {
@@ -45,20 +48,21 @@ fn connect(node: &Node, bytes: &[u8]) -> TcpStream {
 }
 
 #[track_caller]
-fn assert_closed(mut stream: TcpStream) {
+pub(crate) fn assert_closed(mut stream: TcpStream) {
     stream.set_read_timeout(Some(TIMEOUT)).expect("set");
     let end = stream.read_to_end(&mut Vec::new()).map_err(|error| error.kind());
     assert!(matches!(end, Ok(_) | Err(ErrorKind::ConnectionReset)), "{end:?}");
+}
+
+fn forward(from: &TcpStream, to: &TcpStream) {
+    let (mut from, mut to) = (from.try_clone().expect("a clone"), to.try_clone().expect("a clone"));
+    thread::spawn(move || drop((io::copy(&mut from, &mut to), to.shutdown(Shutdown::Both))));
 }
 
 /// Starts a proxy that forwards each connection to `target`, and returns its address.
 fn proxy(target: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("bound");
     let addr = listener.local_addr().expect("an address");
-    let forward = |from: &TcpStream, to: &TcpStream| {
-        let (mut from, mut to) = (from.try_clone().expect("a clone"), to.try_clone().expect("a clone"));
-        thread::spawn(move || drop((io::copy(&mut from, &mut to), to.shutdown(Shutdown::Both))));
-    };
 
     thread::spawn(move || {
         for client in listener.incoming().flatten() {
@@ -148,6 +152,37 @@ fn a_connection_to_a_peer_that_stops_answering_is_reset() {
     stream.write_all(&[0]).expect("written");
     assert_closed(stream);
     until("the stall is counted", || metric(&node, "tcp_stalls") > 0);
+}
+
+#[test]
+fn a_spare_replaces_a_silent_connection_before_it_stalls() {
+    let seed = DriverKind::Udp.start_with("a", with(Transport::tcp()));
+    seed.start().expect("starts");
+    let target = seed.local_addr();
+    let gateway = TcpListener::bind("127.0.0.1:0").expect("bound");
+    let node = DriverKind::Udp.start_with("b", with(Transport::tcp()));
+    node.join([gateway.local_addr().expect("an address")]).expect("joins");
+
+    // The first connection answers one poll, and is then forgotten.
+    let (mut forgotten, _) = gateway.accept().expect("connected");
+    forgotten.write_all(&[0]).expect("written");
+    let (spare, _) = gateway.accept().expect("connected");
+    let server = TcpStream::connect(target).expect("connected");
+    forward(&spare, &server);
+    forward(&server, &spare);
+
+    assert_closed(forgotten);
+    assert_eq!(metric(&node, "tcp_stalls"), 0);
+}
+
+#[test]
+fn a_seed_that_accepts_and_closes_is_reported() {
+    let proxy = TcpListener::bind("127.0.0.1:0").expect("bound");
+    let node = DriverKind::Udp.start_with("a", with(Transport::tcp()));
+    node.join([proxy.local_addr().expect("an address")]).expect("joins");
+
+    thread::spawn(move || proxy.incoming().flatten().for_each(|mut client| drop(client.read(&mut [0]))));
+    assert!(warning(&node, WarningId::HandshakeFailed).contains("PROXY protocol"));
 }
 
 #[test]

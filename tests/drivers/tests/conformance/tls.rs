@@ -3,6 +3,7 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bruit::diagnostics::WarningId;
 use bruit::transport::Transport;
@@ -12,10 +13,10 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::certificates::{Authority, TlsFiles};
 use crate::support::{DriverKind, Node, TIMEOUT, cluster_name, until};
-use crate::tcp::{metric, start_error, warning, with};
+use crate::tcp::{assert_closed, metric, start_error, warning, warning_text, with};
 use crate::transport::{has, join_all, put};
 
-fn start(name: &str, transport: Transport) -> Node {
+pub(crate) fn start(name: &str, transport: Transport) -> Node {
     DriverKind::Udp.start_with(name, with(transport))
 }
 
@@ -27,12 +28,24 @@ fn omit_client_usage(params: &mut CertificateParams) {
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
 }
 
-fn expire(params: &mut CertificateParams) {
+pub(crate) fn expire(params: &mut CertificateParams) {
     params.not_after = date_time_ymd(2001, 1, 1);
 }
 
-/// Returns whether a node answers the poll of a client that trusts its CA, and shows this certificate.
-fn answers(node: &Node, authority: &Authority, files: Option<&TlsFiles>) -> bool {
+/// Returns a change that ends a certificate's long life soon.
+pub(crate) fn expire_in(time: Duration) -> impl Fn(&mut CertificateParams) {
+    move |params| {
+        params.not_before = date_time_ymd(1971, 1, 1);
+        params.not_after = date_time_ymd(1970, 1, 1) + UNIX_EPOCH.elapsed().expect("a clock") + time;
+    }
+}
+
+pub(crate) fn answers(node: &Node, authority: &Authority, files: Option<&TlsFiles>) -> bool {
+    connect(node, authority, files).is_some()
+}
+
+/// Returns a connection if the node answers the poll of a client that trusts its CA, and shows this certificate.
+fn connect(node: &Node, authority: &Authority, files: Option<&TlsFiles>) -> Option<TcpStream> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(authority.pem().as_bytes()).expect("PEM")).expect("a CA");
     let builder =
@@ -55,7 +68,8 @@ fn answers(node: &Node, authority: &Authority, files: Option<&TlsFiles>) -> bool
 
     let mut stream = rustls::StreamOwned::new(session.expect("a session"), socket);
     let greeting_and_poll = b"\0\x25bruit-tcp/1 127.0.0.1:1 127.0.0.1:2 3\0\0";
-    stream.write_all(greeting_and_poll).and_then(|()| stream.read_exact(&mut [0])).is_ok()
+    stream.write_all(greeting_and_poll).and_then(|()| stream.read_exact(&mut [0])).ok()?;
+    Some(stream.sock)
 }
 
 #[test]
@@ -93,6 +107,9 @@ fn only_a_client_with_a_valid_certificate_gets_an_answer() {
 
     assert!(answers(&node, &authority, Some(&files)));
     assert!(!answers(&node, &authority, None));
+    until("the monitor is counted", || metric(&node, "tcp_refusals") == 1);
+    assert_eq!(warning_text(&node, WarningId::HandshakeFailed), None);
+
     for invalid in [rename, omit_client_usage, expire].map(|change| authority.issue(change)) {
         assert!(!answers(&node, &authority, Some(&invalid)));
     }
@@ -135,11 +152,7 @@ fn changed_files_are_adopted_only_when_they_are_valid_together() {
     let node = start("a", files.transport());
 
     // The new certificate is valid, and in the last fifth of its life.
-    let renewed = new.issue(|params| {
-        params.not_before = date_time_ymd(1971, 1, 1);
-        params.not_after =
-            date_time_ymd(1970, 1, 1) + std::time::UNIX_EPOCH.elapsed().expect("a clock") + TIMEOUT * 10;
-    });
+    let renewed = new.issue(expire_in(TIMEOUT * 10));
     files.write("tls.crt", &renewed.read("tls.crt"));
     node.start().expect("starts");
     assert!(warning(&node, WarningId::TlsFilesUnusable).contains("tls.crt"));
@@ -163,4 +176,30 @@ fn a_migrating_member_warns_that_it_needs_no_certificate() {
     let node = start("a", files.transport().also_accept(Transport::udp()));
     node.start().expect("starts");
     assert!(warning(&node, WarningId::TransportMigration).contains("without a certificate can join"));
+}
+
+#[test]
+fn a_connection_ends_with_its_certificate_or_its_ca() {
+    let (old, new) = (Authority::new(), Authority::new());
+    let (files, renewed) = (old.issue(|_| {}), new.issue(|_| {}));
+    let node = start("a", files.transport());
+
+    let lasting = connect(&node, &old, Some(&files)).expect("accepted");
+    let expiring = old.issue(expire_in(Duration::from_secs(4)));
+    assert_closed(connect(&node, &old, Some(&expiring)).expect("accepted"));
+    assert!(lasting.set_nonblocking(true).and_then(|()| lasting.peek(&mut [0])).is_err(), "still open");
+
+    for name in ["ca.crt", "tls.crt", "tls.key"] {
+        files.write(name, &renewed.read(name));
+    }
+    lasting.set_nonblocking(false).expect("set");
+    assert_closed(lasting);
+}
+
+#[test]
+fn two_tls_transports_are_refused() {
+    let [first, second] = [(); 2].map(|()| Authority::new().issue(|_| {}));
+    assert!(
+        start_error(with(first.transport().also_accept(second.transport()))).contains("one set of TLS files")
+    );
 }

@@ -1,22 +1,22 @@
-//! Reads and checks the CA, the certificate and the key.
+//! Reads and checks the CA, the certificate and the key. No error contains the content of a file.
 
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 use zeroize::Zeroizing;
+
+use super::certificate::Certificate;
+use super::pem::Sections;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -33,8 +33,9 @@ pub(super) struct Files {
 pub(super) struct Credentials {
     pub(super) client: Arc<ClientConfig>,
     pub(super) server: Arc<ServerConfig>,
-    /// The life of the certificate, in Unix seconds.
-    pub(super) validity: Range<u64>,
+    pub(super) authorities: Vec<Certificate>,
+    /// The certificate whose expiry ends this member's chain, and its file.
+    pub(super) first_to_expire: (Certificate, PathBuf),
     pub(super) contents: Contents,
 }
 
@@ -52,13 +53,38 @@ fn read(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     if bytes.len() as u64 > FILE_BYTES_MAX { Err(in_file(path)("the file exceeds 1 MiB")) } else { Ok(bytes) }
 }
 
+/// Fails if every user can replace the key. A readable key passes, because that is the default of a Kubernetes secret.
+#[cfg(unix)]
+fn check_key_mode(path: &Path) -> io::Result<()> {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let metadata = path.metadata().map_err(in_file(path))?;
+    if metadata.is_file() && metadata.permissions().mode() & 0o002 != 0 {
+        return Err(in_file(path)("every user can write this key file; restrict it with `chmod o-w`"));
+    }
+    Ok(())
+}
+
 /// Returns at least one certificate.
-fn certificates(pem: &[u8], path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    // The parser's error quotes the file, which may also contain the private key.
-    let invalid =
-        |_| in_file(path)("the file is not valid PEM; check that its line breaks and its end are intact");
-    let all = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().map_err(invalid)?;
-    if all.is_empty() { Err(in_file(path)("the file has no certificate in PEM format")) } else { Ok(all) }
+fn certificates(pem: &[u8]) -> Result<Vec<Certificate>, String> {
+    let all = Sections::parse(pem)?.certificates;
+    if all.is_empty() {
+        return Err("the file has no certificate in PEM format".to_owned());
+    }
+
+    let parse =
+        |(der, number)| Certificate::parse(der).map_err(|cause| format!("certificate {number} {cause}"));
+    all.into_iter().zip(1..).map(|pair: (_, usize)| parse(pair)).collect()
+}
+
+fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
+    match <[_; 1]>::try_from(Sections::parse(pem)?.keys) {
+        Ok([key]) => Ok(key),
+        Err(keys) if keys.is_empty() => {
+            Err("the file has no unencrypted private key in PEM format".to_owned())
+        }
+        Err(keys) => Err(format!("the file has {} private keys; keep only the current one", keys.len())),
+    }
 }
 
 /// Prefers the provider that the application has installed.
@@ -66,129 +92,194 @@ fn provider() -> io::Result<Arc<CryptoProvider>> {
     let installed = CryptoProvider::get_default().cloned();
     #[cfg(feature = "tls")]
     let installed = installed.or_else(|| Some(Arc::new(rustls::crypto::aws_lc_rs::default_provider())));
+    #[cfg(feature = "tls-ring")]
+    let installed = installed.or_else(|| Some(Arc::new(rustls::crypto::ring::default_provider())));
 
     installed.ok_or_else(|| {
-        io::Error::other("install a rustls `CryptoProvider` first, or enable the feature `tls`")
+        io::Error::other("install a rustls `CryptoProvider` first, or enable the feature `tls` or `tls-ring`")
     })
 }
 
-/// Returns the life of a valid certificate. The errors for distant times reveal it, which saves an X.509
-/// parser.
-fn validity(chain: &[CertificateDer<'_>], verifier: &dyn ClientCertVerifier) -> Range<u64> {
-    let limit = |seconds| {
-        let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-        match verifier.verify_client_cert(&chain[0], &chain[1..], time) {
-            Err(rustls::Error::InvalidCertificate(
-                CertificateError::NotValidYetContext { not_before: limit, .. }
-                | CertificateError::ExpiredContext { not_after: limit, .. },
-            )) => limit.as_secs(),
-            Ok(_) | Err(_) => seconds,
-        }
-    };
-    limit(0)..limit(1 << 40)
+fn ders(certificates: &[Certificate]) -> Vec<CertificateDer<'static>> {
+    certificates.iter().map(|certificate| certificate.der.clone()).collect()
+}
+
+/// Checks that a CA has signed the first certificate of a chain.
+fn verify_issuer(
+    chain: &[Certificate],
+    roots: &RootCertStore,
+    provider: &CryptoProvider,
+) -> Result<(), rustls::Error> {
+    let own = ParsedCertificate::try_from(&chain[0].der)?;
+    let algorithms = provider.signature_verification_algorithms.all;
+    verify_server_cert_signed_by_trust_anchor(&own, roots, &ders(&chain[1..]), UnixTime::now(), algorithms)
 }
 
 impl Files {
     pub(super) fn read(&self) -> io::Result<Contents> {
         let [ca, certificate, key] = self.paths.each_ref().map(|path| read(path));
-        Ok([ca?, certificate?, key?])
+        let contents = [ca?, certificate?, key?];
+
+        #[cfg(unix)]
+        check_key_mode(&self.paths[2])?;
+        Ok(contents)
     }
 
     /// Fails unless this member would accept its own certificate, both from a client and from a server.
     pub(super) fn load(&self, contents: Contents) -> io::Result<Credentials> {
         let [ca_path, certificate_path, key_path] = &self.paths;
-        let mut roots = RootCertStore::empty();
-        for root in certificates(&contents[0], ca_path)? {
-            roots.add(root).map_err(in_file(ca_path))?;
-        }
-        let chain = certificates(&contents[1], certificate_path)?;
-        let key = PrivateKeyDer::from_pem_slice(&contents[2])
-            .map_err(|_| in_file(key_path)("the file has no unencrypted private key in PEM format"))?;
+        let authorities = certificates(&contents[0]).map_err(in_file(ca_path))?;
+        let mut chain = certificates(&contents[1]).map_err(in_file(certificate_path))?;
+        let key = private_key(&contents[2]).map_err(in_file(key_path))?;
 
-        let (provider, roots) = (provider()?, Arc::new(roots));
+        let provider = provider()?;
+        self.put_own_first(&mut chain, &key, &provider).map_err(in_file(key_path))?;
+
+        let mut roots = RootCertStore::empty();
+        for Certificate { der, subject, .. } in &authorities {
+            roots
+                .add(der.clone())
+                .map_err(|_| in_file(ca_path)(format!("{subject} is not usable as a CA")))?;
+        }
+        let roots = Arc::new(roots);
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
         let verifier = verifier.build().map_err(in_file(ca_path))?;
-        self.verify(&chain, &roots, &*verifier, &provider).map_err(in_file(certificate_path))?;
-        let validity = validity(&chain, &*verifier);
+
+        let verified = self.verify(&chain, &roots, &*verifier, &provider);
+        verified.map_err(|error| in_file(certificate_path)(self.explain(&error, &chain)))?;
+        let first_to_expire = self.first_to_expire(&chain, &authorities, &provider);
 
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])
             .and_then(|builder| {
-                builder.with_root_certificates(roots).with_client_auth_cert(chain.clone(), key.clone_key())
+                builder.with_root_certificates(roots).with_client_auth_cert(ders(&chain), key.clone_key())
             })
-            .map_err(|error| in_file(key_path)(self.explain(&error)))?;
+            .map_err(in_file(key_path))?;
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])
-            .and_then(|builder| builder.with_client_cert_verifier(verifier).with_single_cert(chain, key))
+            .and_then(|builder| {
+                builder.with_client_cert_verifier(verifier).with_single_cert(ders(&chain), key)
+            })
             .map_err(in_file(key_path))?;
 
         // A resumed session would skip the verification.
         client.resumption = Resumption::disabled();
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
-        Ok(Credentials { client: Arc::new(client), server: Arc::new(server), validity, contents })
+        Ok(Credentials {
+            client: Arc::new(client),
+            server: Arc::new(server),
+            authorities,
+            first_to_expire,
+            contents,
+        })
+    }
+
+    /// Moves the certificate of the key to the front of the chain, which issuers write in either order.
+    fn put_own_first(
+        &self,
+        chain: &mut [Certificate],
+        key: &PrivateKeyDer<'_>,
+        provider: &CryptoProvider,
+    ) -> Result<(), String> {
+        let signer = provider.key_provider.load_private_key(key.clone_key()).map_err(|_| {
+            "the key is damaged, or of an unsupported kind; use ECDSA with P-256 or P-384, Ed25519, or RSA with 2,048 \
+             to 4,096 bits"
+        })?;
+        let Some(public_key) = signer.public_key() else { return Ok(()) };
+
+        let index = chain.iter().position(|certificate| certificate.public_key == *public_key);
+        let index = index
+            .ok_or_else(|| format!("this is not the key of a certificate in {}", self.paths[1].display()))?;
+        chain[..=index].rotate_right(1);
+        Ok(())
     }
 
     fn verify(
         &self,
-        chain: &[CertificateDer<'_>],
+        chain: &[Certificate],
         roots: &RootCertStore,
         verifier: &dyn ClientCertVerifier,
         provider: &CryptoProvider,
-    ) -> Result<(), String> {
-        let (issuers, now) = (&chain[1..], UnixTime::now());
-        let algorithms = provider.signature_verification_algorithms.all;
-
-        let result = ParsedCertificate::try_from(&chain[0]).and_then(|own| {
-            verify_server_cert_signed_by_trust_anchor(&own, roots, issuers, now, algorithms)?;
-            verify_server_name(&own, &self.name)?;
-            verifier.verify_client_cert(&chain[0], issuers, now)
-        });
-        result.map(drop).map_err(|error| self.explain(&error))
+    ) -> Result<(), rustls::Error> {
+        verify_issuer(chain, roots, provider)?;
+        verify_server_name(&ParsedCertificate::try_from(&chain[0].der)?, &self.name)?;
+        verifier.verify_client_cert(&chain[0].der, &ders(&chain[1..]), UnixTime::now()).map(drop)
     }
 
-    /// Describes an error in this member's files. The texts of rustls speak of a peer.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the other errors describe themselves")]
-    fn explain(&self, error: &rustls::Error) -> String {
-        let [ca, certificate, _] = self.paths.each_ref().map(|path| path.display());
-        match error {
-            rustls::Error::InvalidCertificate(
-                CertificateError::UnknownIssuer | CertificateError::BadSignature,
-            ) => {
-                format!("no CA in {ca} has signed this certificate")
+    /// Removes the issuers in the order of their expiry, until the chain breaks. A file can contain further ones,
+    /// such as a CA that is being replaced, whose expiry does no harm.
+    fn first_to_expire(
+        &self,
+        chain: &[Certificate],
+        authorities: &[Certificate],
+        provider: &CryptoProvider,
+    ) -> (Certificate, PathBuf) {
+        let [ca_path, certificate_path, _] = &self.paths;
+        let intermediates = chain[1..].iter().map(|issuer| (issuer, certificate_path));
+        let mut issuers: Vec<_> =
+            intermediates.chain(authorities.iter().map(|issuer| (issuer, ca_path))).collect();
+        issuers.retain(|(issuer, _)| issuer.validity.end < chain[0].validity.end);
+        issuers.sort_by_key(|(issuer, _)| issuer.validity.end);
+
+        let (mut chain_left, mut authorities_left) = (chain.to_vec(), authorities.to_vec());
+        for (issuer, path) in issuers {
+            chain_left.retain(|other| other.der != issuer.der);
+            authorities_left.retain(|other| other.der != issuer.der);
+
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(ders(&authorities_left));
+            if verify_issuer(&chain_left, &roots, provider).is_err() {
+                return (issuer.clone(), path.clone());
             }
-            rustls::Error::InvalidCertificate(
-                CertificateError::Expired | CertificateError::ExpiredContext { .. },
-            ) => "the certificate has expired; renew it".to_owned(),
-            rustls::Error::InvalidCertificate(reason @ CertificateError::NotValidForNameContext { .. }) => {
+        }
+        (chain[0].clone(), certificate_path.clone())
+    }
+
+    /// Describes an error in this member's chain. The texts of rustls speak of a peer.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other errors describe themselves")]
+    fn explain(&self, error: &rustls::Error, chain: &[Certificate]) -> String {
+        let rustls::Error::InvalidCertificate(reason) = error else { return error.to_string() };
+
+        // Some errors have no public variant.
+        let text = reason.to_string();
+        match reason {
+            CertificateError::UnknownIssuer | CertificateError::BadSignature => format!(
+                "no CA in {} has signed this certificate; if an intermediate CA has, append it to this file",
+                self.paths[0].display()
+            ),
+            CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
+                let Certificate { subject, end_date, .. } =
+                    chain.iter().min_by_key(|certificate| certificate.validity.end).unwrap_or(&chain[0]);
+                format!("the certificate {subject} has expired on {end_date}; renew it")
+            }
+            CertificateError::NotValidForNameContext { .. } => format!(
+                "{text}; it needs that DNS name in its subjectAltName. The TLS server name selects the name, and its \
+                 default is the cluster's name"
+            ),
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+                let algorithms: Vec<&str> =
+                    chain.iter().map(|each| each.signature_algorithm.as_str()).collect();
                 format!(
-                    "{reason}; the TLS server name selects that name, and its default is the cluster's name"
+                    "unsupported signature ({}); sign with SHA-256, by ECDSA or RSA",
+                    algorithms.join(", ")
                 )
             }
-            // This error has no public variant.
-            rustls::Error::InvalidCertificate(reason) if reason.to_string().contains("CaUsedAsEndEntity") => {
+            _ if text.contains("CriticalExtension") => {
+                "the chain has an unsupported critical extension, such as certificate policies".to_owned()
+            }
+            _ if text.contains("CaUsedAsEndEntity") => {
                 "this is a CA's certificate; swap the files, or issue one with CA:FALSE".to_owned()
             }
-            rustls::Error::InvalidCertificate(reason) => reason.to_string(),
-            rustls::Error::InconsistentKeys(_) => {
-                format!("this is not the key of the certificate in {certificate}")
+            _ if text.contains("UnsupportedCertVersion") => {
+                "the certificate has no extensions (version 1); issue one with a subjectAltName".to_owned()
             }
-            _ => error.to_string(),
+            _ if text.contains("NameConstraint") => {
+                "a name constraint of its CA is violated, or restricts URIs or subjects, which is unsupported"
+                    .to_owned()
+            }
+            _ => text,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn error_does_not_quote_a_file_whose_line_breaks_are_lost() {
-        let pem = b"-----BEGIN PRIVATE KEY----- c2VjcmV0 -----END PRIVATE KEY----- x\n";
-        let error = certificates(pem, Path::new("member.pem")).expect_err("invalid").to_string();
-        assert_eq!(
-            error,
-            "member.pem: the file is not valid PEM; check that its line breaks and its end are intact"
-        );
     }
 }

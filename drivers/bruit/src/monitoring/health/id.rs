@@ -108,10 +108,12 @@ pub enum WarningId {
     MulticastFailed,
     /// The TLS files have changed, and cannot be used.
     TlsFilesUnusable,
-    /// This member's certificate is in the last fifth of its life.
+    /// This member's certificate or a CA expires soon, or has expired.
     CertificateExpiring,
     /// A peer has another transport, CA or server name.
     HandshakeFailed,
+    /// A member opens connections, but responses cannot reach it.
+    OneWayConnection,
     /// This member accepts a second transport.
     TransportMigration,
     /// The warning was decoded from the output of another release.
@@ -162,7 +164,7 @@ impl WarningId {
             Self::KeyFileUnusable | Self::KeyFileNotUpdated => "key-file",
             Self::OtherFamily | Self::AddressGone | Self::MulticastFailed => "address",
             Self::TlsFilesUnusable | Self::CertificateExpiring => "certificate",
-            Self::HandshakeFailed | Self::TransportMigration => "transport",
+            Self::HandshakeFailed | Self::OneWayConnection | Self::TransportMigration => "transport",
             Self::NameWanted => "name",
             Self::NoRandomness => "randomness",
             Self::Discovery | Self::PeersUnused => "peers",

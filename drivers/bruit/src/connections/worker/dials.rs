@@ -1,0 +1,141 @@
+//! Chooses the connection for a datagram, opens connections, and replaces a silent one with a spare.
+
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use mio::Token;
+
+use super::Worker;
+use super::sweep::{ALIAS_LIFE, REDIAL_PAUSE, STALL_TIMEOUT};
+use crate::connections::connection::{Connection, Lane};
+use crate::connections::hub::lock;
+
+/// A poll is overdue after this many round trips.
+const OVERDUE_ROUND_TRIPS: u32 = 4;
+/// TCP repeats a lost segment after 200 ms at the earliest.
+const OVERDUE_MIN: Duration = Duration::from_millis(300);
+/// The least time between two spares for one member, so that a slow link causes no storm of handshakes.
+const SPARE_PAUSE: Duration = Duration::from_secs(5);
+
+/// Returns when a main connection needs a spare, because a firewall may have forgotten it.
+pub(super) fn needs_spare_at(connection: &Connection) -> Option<Instant> {
+    let is_polled = connection.is_confirmed() && connection.is_waiting();
+    let dialled = connection.dialled().filter(|dialled| is_polled && dialled.lane == Lane::Main)?;
+
+    let overdue_at = connection.polled_at + (dialled.round_trip * OVERDUE_ROUND_TRIPS).max(OVERDUE_MIN);
+    Some(dialled.spare_opened_at.map_or(overdue_at, |at| overdue_at.max(at + SPARE_PAUSE)))
+}
+
+impl Worker {
+    fn outgoing(&self, to: SocketAddr, lane: Lane) -> Option<&Connection> {
+        self.connections.get(self.outgoing.get(&(to, lane))?)
+    }
+
+    /// Returns the connection for a datagram, and opens it if necessary.
+    pub(super) fn connection_to(&mut self, to: SocketAddr, len: usize, now: Instant) -> Option<Token> {
+        let main = self.outgoing(to, Lane::Main);
+        let way_back = self.callers.way_back(to).filter(|token| self.connections.contains_key(token));
+        if way_back.is_some() && !main.is_some_and(Connection::is_confirmed) {
+            return way_back;
+        }
+
+        // A peer that replies over the main connection would see a second one as another source.
+        let has_replies = main.and_then(Connection::dialled).is_some_and(|dialled| dialled.has_replies);
+        let lane = if has_replies { Lane::Main } else { self.lanes.choose(to, len, now) };
+        self.dial(to, lane, now)
+    }
+
+    /// Returns the connection of a lane. Opens it, unless that has just failed.
+    pub(super) fn dial(&mut self, to: SocketAddr, lane: Lane, now: Instant) -> Option<Token> {
+        if let Some(token) = self.outgoing.get(&(to, lane)) {
+            return Some(*token);
+        }
+        if self.failed_at.get(&to).is_some_and(|at| now - *at < REDIAL_PAUSE) {
+            return None;
+        }
+
+        self.limit(self.hub.limits.connections - 1, |connection| !connection.is_incoming());
+        lock(&self.hub.status).dials += 1;
+        if lane == Lane::Main {
+            self.callers.on_dial(to, now);
+        }
+
+        let added = Connection::dial(to, lane, &self.hub, now).and_then(|connection| self.add(connection));
+        let token = added.inspect_err(|error| self.on_dial_error(to, error, now)).ok()?;
+        self.outgoing.insert((to, lane), token);
+        self.sweep_by(now + ALIAS_LIFE);
+        Some(token)
+    }
+
+    pub(super) fn on_dial_error(&mut self, to: SocketAddr, error: &io::Error, now: Instant) {
+        // A timeout has been a pause already.
+        if error.kind() != ErrorKind::TimedOut {
+            self.failed_at.insert(to, now);
+            self.sweep_by(now + STALL_TIMEOUT);
+        }
+
+        self.hub.has_lost_address.fetch_or(error.kind() == ErrorKind::AddrNotAvailable, Ordering::Relaxed);
+        self.callers.on_dial_failed(to);
+        lock(&self.hub.status).dial_failures += 1;
+        self.note_mismatch(&format!("cannot connect to {to}"), error, now);
+    }
+
+    /// Opens a connection again at once if the peer depends on it for its own datagrams.
+    pub(super) fn redial_for_replies(&mut self, closed: &Connection, now: Instant) {
+        if let Some(dialled) = closed.dialled().filter(|dialled| dialled.has_replies) {
+            self.dial(dialled.to, Lane::Main, now);
+        }
+    }
+
+    pub(super) fn open_spare(&mut self, main: Token, now: Instant) {
+        let Some(dialled) = self.connections.get_mut(&main).and_then(Connection::dialled_mut) else { return };
+        dialled.spare_opened_at = Some(now);
+
+        let to = dialled.to;
+        self.dial(to, Lane::Spare, now);
+    }
+
+    /// Keeps the first of a main connection and its spare that has answered.
+    pub(super) fn on_answer(&mut self, to: SocketAddr, lane: Lane, now: Instant) {
+        let loser = match lane {
+            Lane::Main => Lane::Spare,
+            Lane::Spare => Lane::Main,
+            Lane::Bulk => return,
+        };
+        let Some(mut loser) = self.outgoing.get(&(to, loser)).copied().and_then(|token| self.close(token))
+        else {
+            return;
+        };
+        if lane == Lane::Main {
+            return;
+        }
+
+        loser.stream.discard_unsent();
+        let Some(winner) =
+            self.outgoing.get(&(to, Lane::Main)).and_then(|token| self.connections.get_mut(token))
+        else {
+            return;
+        };
+        winner.queue = std::mem::take(&mut loser.queue);
+
+        // The link may be merely slow, so the next poll gets more time.
+        if let Some(dialled) = winner.dialled_mut() {
+            dialled.round_trip = dialled.round_trip.max(now - loser.polled_at);
+        }
+    }
+
+    /// Lets the spare take the place of a main connection that has been closed.
+    pub(super) fn promote_spare(&mut self, to: SocketAddr) {
+        let Some(token) = self.outgoing.remove(&(to, Lane::Spare)) else { return };
+        self.outgoing.insert((to, Lane::Main), token);
+
+        let Some(connection) = self.connections.get_mut(&token) else { return };
+        let opened_at = connection.opened_at;
+        if let Some(dialled) = connection.dialled_mut() {
+            dialled.lane = Lane::Main;
+            dialled.spare_opened_at = Some(opened_at);
+        }
+    }
+}
