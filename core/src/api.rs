@@ -27,3 +27,4 @@ pub mod state_file;
 pub(crate) mod stats;
 pub(crate) mod status;
 pub(crate) mod voters;
+pub(crate) mod write;

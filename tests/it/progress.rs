@@ -60,7 +60,7 @@ fn invalid_settings_and_loads_are_rejected() {
             r#"at = "1s", op = "every", period = "1s", until = "2s", do = [{ op = "crash", node = "n9" }]"#,
             "n9",
         ),
-        (r#"at = "1s", op = "register", node = "n1", action = "put", key = "k", bytes = 960"#, "959"),
+        (r#"at = "1s", op = "register", node = "n1", action = "put", key = "k", bytes = 65537"#, "65536"),
         (
             r#"at = "1s", op = "register", node = "n1", action = "get", key = "k", if_unchanged = true"#,
             "only to",

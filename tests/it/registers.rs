@@ -1,5 +1,6 @@
 //! Registers with a full table, on slow networks and on slow disks (rules I4, I5 and I10).
 
+mod config;
 #[cfg(any(clippy, not(debug_assertions)))]
 mod counter;
 mod updates;

@@ -442,6 +442,12 @@ pub enum Rejected {
     VoterAlive(NodeId),
     /// An application's datagram was dropped, because the acks of this node's probes are late.
     LinkCongested,
+    /// A write of several registers is empty, has a TTL, or has a condition that belongs to no key.
+    InvalidRegisterWrite,
+    /// This voter runs release 0.1.10, which cannot apply the register request.
+    OutdatedVoter(NodeId),
+    /// A [transient](crate::Write::transient) value was written to the KV store.
+    TransientValue,
 }
 
 /// The part of a command that caused a [`Rejected`] error.
@@ -496,7 +502,7 @@ pub enum Field {
     Shards,
     /// The open shard sets.
     ShardSets,
-    /// The key and the value of a register, together.
+    /// The keys and the values of a write to the registers, with 32 bytes for each key.
     Register,
     /// The register requests in flight.
     RegisterRequests,
@@ -506,6 +512,8 @@ pub enum Field {
     AdminRequests,
     /// The voters of a first roster with leases.
     NamedVoters,
+    /// The watched prefixes of the registers.
+    RegisterWatches,
 }
 
 impl fmt::Display for Field {
@@ -533,7 +541,8 @@ impl fmt::Display for Field {
             Self::Locks => "locks",
             Self::Shards => "shards",
             Self::ShardSets => "shard sets",
-            Self::Register => "key and value of a register",
+            Self::RegisterWatches => "watches of the registers",
+            Self::Register => "write to the registers",
             Self::RegisterRequests => "register requests in flight",
             Self::AdminRequests => "administrative requests in flight",
             Self::Replicas => "voters of a cluster with registers",
@@ -682,6 +691,20 @@ impl Rejected {
             Self::NoShards => write!(f, "a shard set needs at least one shard"),
             Self::ReservedName(name) => write!(f, "the name {} is reserved for a shard set", quoted(name)),
             Self::UnissuedToken(token) => write!(f, "invalid fencing token: no leader has issued {token}"),
+            Self::InvalidRegisterWrite => write!(
+                f,
+                "invalid write: it must change at least one register, registers do not expire, and each condition \
+                 belongs to a key"
+            ),
+            Self::OutdatedVoter(id) => write!(
+                f,
+                "outdated voter: {} runs 0.1.10; upgrade all voters before you write several registers at once, write more \
+                 than 960 bytes, or limit a list",
+                name_of(*id)
+            ),
+            Self::TransientValue => {
+                write!(f, "the KV store has no transient values; write this one to the member map")
+            }
             Self::RecoveryNeedsLeader => write!(f, "only the leader can recover the registers"),
             Self::RecoveryNotNeeded => {
                 write!(f, "recovery refused: the registers have a quorum, or are already being recovered")
@@ -730,7 +753,8 @@ debug_with_message! {
     Oneself Unreachable RosterUnverified OtherRoster LastVoter GaveUpVote QueryTime NoQuery NoLeases
     LockTtl NotNew ShardsOpen NoShards ReservedName
     UnissuedToken RecoveryNeedsLeader RecoveryNotNeeded NothingToRecover RecoveryAmbiguous AwaitingVoters
-    ShardsClosed CannotForward MissingLayer CannotVote VoterAlive LinkCongested
+    ShardsClosed CannotForward MissingLayer CannotVote VoterAlive LinkCongested InvalidRegisterWrite
+    OutdatedVoter TransientValue
 }
 
 impl core::error::Error for Rejected {}

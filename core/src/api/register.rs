@@ -8,9 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::error::{Field, Rejected};
 use crate::api::expect::Expect;
+use crate::api::write::Write;
 use crate::base::id::{NodeId, Version, hash64};
-use crate::base::limits::{KEY_BYTES_MAX, REGISTER_BYTES_MAX, REPLICAS_MAX};
+use crate::base::key::ENTRY_BYTES;
+use crate::base::limits::{KEY_BYTES_MAX, REGISTER_BYTES_MAX, REPLICAS_MAX, SHORT_REGISTER_BYTES};
 use crate::base::text::join_names;
+
+/// The most bytes that a message needs for one of several writes, besides its key and its value.
+const ENCODED_WRITE_BYTES: usize = 7;
 
 /// Identifies a request in its [`Notice::Register`](crate::Notice::Register). It is unique within a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -71,13 +76,17 @@ pub enum RegisterOp {
     Delete,
     /// Reads all registers that start with the key, as one atomic snapshot.
     List,
+    /// Changes several registers atomically. The request's own key is not used.
+    Write(Vec<Write>),
+    /// Reads like [`List`](Self::List), but at most this many registers.
+    ListFirst(u32),
 }
 
 /// A request for [`Command::Register`](crate::Command::Register).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RegisterRequest {
-    /// The key, or the prefix of a list. It has at most 255 bytes, and 960 together with the value.
+    /// The key, or the prefix of a list. It has at most 255 bytes.
     pub key: String,
     /// The operation.
     pub op: RegisterOp,
@@ -116,6 +125,23 @@ impl RegisterRequest {
         Self::new(prefix.into(), RegisterOp::List)
     }
 
+    /// Creates a [list](Self::list) of at most `count` registers: those with the lowest keys.
+    #[must_use]
+    pub fn list_first(prefix: impl Into<String>, count: usize) -> Self {
+        Self::new(prefix.into(), RegisterOp::ListFirst(count.try_into().unwrap_or(u32::MAX)))
+    }
+
+    /// Creates an atomic write of several registers, which returns [`RegisterResponse::Written`].
+    ///
+    /// Either all conditions hold and all changes happen, with one version, or nothing changes. The conditions
+    /// see the earlier state, and the last write to a key wins. After a conflict,
+    /// [`View::failed_key`](crate::registers::View::failed_key) returns the lowest key whose condition has failed.
+    #[doc(alias("transaction", "txn"))]
+    #[must_use]
+    pub fn write(writes: impl IntoIterator<Item = Write>) -> Self {
+        Self::new(String::new(), RegisterOp::Write(writes.into_iter().collect()))
+    }
+
     /// Creates a [list](Self::list) for monitoring or a backup, which leaves unused registers unused.
     ///
     /// Any other request creates the table of the registers, which then needs a recovery if a majority of the voters
@@ -128,7 +154,7 @@ impl RegisterRequest {
 
     /// Whether the request comes from [`inspect`](Self::inspect).
     pub(crate) fn is_inspection(&self) -> bool {
-        self.op == RegisterOp::List && self.expect == Expect::Nothing
+        self.is_list() && self.expect == Expect::Nothing
     }
 
     /// Makes a put or a delete conditional on the key's current version (compare-and-set).
@@ -153,30 +179,79 @@ impl RegisterRequest {
         self.fence.is_some() || self.is_write()
     }
 
-    pub(crate) const fn is_write(&self) -> bool {
-        matches!(self.op, RegisterOp::Put(_) | RegisterOp::Delete)
+    /// Returns whether the request can change a value.
+    #[must_use]
+    pub const fn is_write(&self) -> bool {
+        matches!(self.op, RegisterOp::Put(_) | RegisterOp::Delete | RegisterOp::Write(_))
     }
 
-    /// Returns the length of the key and the value together.
-    pub(crate) const fn payload_bytes(&self) -> usize {
-        self.key.len() + if let RegisterOp::Put(value) = &self.op { value.len() } else { 0 }
+    /// Returns whether the request reads the registers with a prefix.
+    #[must_use]
+    pub const fn is_list(&self) -> bool {
+        matches!(self.op, RegisterOp::List | RegisterOp::ListFirst(_))
     }
 
-    /// Checks the size of the request. [`Command::Register`](crate::Command::Register) does so too.
+    /// Returns each key that the request writes, with its new value and its condition.
+    pub fn changes(&self) -> impl Iterator<Item = (&str, Option<&[u8]>, Expect)> + Clone {
+        let (single, several) = match &self.op {
+            RegisterOp::Put(value) => (Some(Some(value.as_slice())), &[][..]),
+            RegisterOp::Delete => (Some(None), &[][..]),
+            RegisterOp::Write(writes) => (None, writes.as_slice()),
+            RegisterOp::Get | RegisterOp::List | RegisterOp::ListFirst(_) => (None, &[][..]),
+        };
+        let several = several.iter().map(|write| (write.key.as_str(), write.value.as_deref(), write.expect));
+        single.map(|value| (self.key.as_str(), value, self.expect)).into_iter().chain(several)
+    }
+
+    /// Returns the length of the keys and the values. That of several writes includes their encoding.
+    pub(crate) fn payload_bytes(&self) -> usize {
+        let encoded_bytes = |write: &Write| {
+            let condition = if matches!(write.expect, Expect::Version(_)) { size_of::<Version>() } else { 0 };
+            write.key.len() + write.value.as_ref().map_or(0, Vec::len) + condition + ENCODED_WRITE_BYTES
+        };
+
+        self.key.len()
+            + match &self.op {
+                RegisterOp::Put(value) => value.len(),
+                RegisterOp::Write(writes) => writes.iter().map(encoded_bytes).sum(),
+                RegisterOp::Get | RegisterOp::Delete | RegisterOp::List | RegisterOp::ListFirst(_) => 0,
+            }
+    }
+
+    /// Returns whether a voter of 0.1.10 would drop the request, or refuse its log entry.
+    pub(crate) fn needs_upgraded_voters(&self) -> bool {
+        matches!(self.op, RegisterOp::Write(_) | RegisterOp::ListFirst(_))
+            || self.payload_bytes() > SHORT_REGISTER_BYTES
+    }
+
+    /// Checks the size and the form of the request. [`Command::Register`](crate::Command::Register) does so too.
     ///
     /// # Errors
-    /// Fails with [`Rejected::Oversized`] if the key, or the key and the value together, are too long.
-    pub const fn validate(&self) -> Result<(), Rejected> {
-        if self.key.len() > KEY_BYTES_MAX {
-            return Err(Rejected::Oversized { what: Field::Key, len: self.key.len(), max: KEY_BYTES_MAX });
+    /// Fails with [`Rejected::Oversized`] if a key or the whole write is too long, and with
+    /// [`Rejected::InvalidRegisterWrite`].
+    pub fn validate(&self) -> Result<(), Rejected> {
+        let longest_key = self.changes().map(|(key, ..)| key.len()).fold(self.key.len(), usize::max);
+        if longest_key > KEY_BYTES_MAX {
+            return Err(Rejected::Oversized { what: Field::Key, len: longest_key, max: KEY_BYTES_MAX });
         }
 
-        let len = self.payload_bytes();
+        let len = self.changes().map(|(key, value, _)| write_bytes(key, value)).sum();
         if len > REGISTER_BYTES_MAX {
             return Err(Rejected::Oversized { what: Field::Register, len, max: REGISTER_BYTES_MAX });
         }
+
+        let RegisterOp::Write(writes) = &self.op else { return Ok(()) };
+        let has_unused_fields = self.expect != Expect::Anything || !self.key.is_empty();
+        if writes.is_empty() || has_unused_fields || writes.iter().any(|write| write.ttl.is_some()) {
+            return Err(Rejected::InvalidRegisterWrite);
+        }
         Ok(())
     }
+}
+
+/// Returns what one change counts towards [`REGISTER_BYTES_MAX`].
+pub(crate) fn write_bytes(key: &str, value: Option<&[u8]>) -> usize {
+    ENTRY_BYTES + key.len() + value.map_or(0, <[u8]>::len)
 }
 
 /// The result of a successful request.
@@ -185,7 +260,7 @@ impl RegisterRequest {
 pub enum RegisterResponse {
     /// The register that a read found, if any.
     Value(Option<Register>),
-    /// A majority of the replicas has stored the put or the delete, with this version.
+    /// A majority of the replicas has stored the write, with this version.
     Written(Version),
     /// The registers with the prefix, ordered by key.
     List(Vec<(String, Register)>),

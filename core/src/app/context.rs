@@ -126,6 +126,8 @@ impl<'a> Context<'a> {
     pub fn command(&mut self, command: Command) -> Result<Answer, Rejected> {
         if let Command::Unlock(name) = &command {
             self.state.deferred.cancel_lock(name);
+        } else if let Command::UnwatchRegisters(prefix) = &command {
+            self.state.deferred.cancel_watch(prefix);
         }
 
         let copy = self.state.is_starting.then(|| command.clone());
@@ -198,6 +200,15 @@ impl<'a> Context<'a> {
         let answer = self.command(Command::Register(request))?;
         let Answer::Requested(id) = answer else { unreachable!("a register request returns its id") };
         Ok(id)
+    }
+
+    /// Watches the registers that start with `prefix`. [`Notice::RegistersChanged`] reports their current values, and then
+    /// those after each change, until [`Command::UnwatchRegisters`].
+    ///
+    /// # Errors
+    /// Fails if the prefix is too long, if 64 prefixes are watched, or if the cluster has no leases.
+    pub fn watch_registers(&mut self, prefix: impl Into<String>) -> Result<(), Rejected> {
+        self.command(Command::WatchRegisters(prefix.into())).map(drop)
     }
 
     /// Requests the lock with this name. The member waits in the queue of the lock. [`Notice::Lock`] reports

@@ -12,7 +12,7 @@ use crate::api::error::Rejected;
 use crate::base::id::MessageId;
 use crate::base::limits::REGISTER_REQUESTS_MAX;
 use crate::coordination::locks::Locks;
-use crate::coordination::registers::RequestId;
+use crate::coordination::registers::{RegisterRequest, RequestId};
 use crate::node::Node;
 
 /// The node can accept this many commands at once, even if all are register requests. Further ones are
@@ -91,6 +91,10 @@ impl Deferred {
                 request.validate()?;
                 Answer::Requested(RequestId(next(|answer| matches!(answer, Answer::Requested(_)))))
             }
+            Command::WatchRegisters(prefix) => {
+                RegisterRequest::list(prefix).validate()?;
+                Answer::Done
+            }
             Command::SetTags(_) | Command::SetMeta(_) | Command::SetAddr(_) => Answer::Done,
             command => {
                 let name = requested_lock(command).ok_or(rejected)?;
@@ -112,6 +116,11 @@ impl Deferred {
         self.commands.retain(|(command, _)| requested_lock(command) != Some(name));
     }
 
+    pub(super) fn cancel_watch(&mut self, prefix: &str) {
+        self.commands
+            .retain(|(command, _)| !matches!(command, Command::WatchRegisters(other) if other == prefix));
+    }
+
     /// Passes the commands to the node, if it has come further since the last attempt.
     pub(super) fn resume(&mut self, slot: &mut NodeSlot, backend: &mut dyn Backend) {
         let Some(progress) = slot.as_deref().filter(|_| !self.commands.is_empty()).map(Progress::of) else {
@@ -120,6 +129,9 @@ impl Deferred {
         if self.tried_at.replace(progress.clone()) == Some(progress) {
             return;
         }
+
+        // The list of a watch would take an id that was promised to a request.
+        self.commands.sort_by_key(|(command, _)| matches!(command, Command::WatchRegisters(_)));
 
         for (command, answer) in core::mem::take(&mut self.commands) {
             let Err(rejected) = backend.command(slot, command.clone()) else { continue };

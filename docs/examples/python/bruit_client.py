@@ -30,7 +30,7 @@ RETRY_INTERVAL = 0.2
 REGISTER_TIMEOUT = 130
 
 # The requests that must not be repeated if their response is lost.
-WRITES = ("broadcast", "kv_write", "register_put", "register_delete")
+WRITES = ("broadcast", "kv_write", "register_put", "register_delete", "register_write")
 
 # Lock deadlines need a clock that keeps running during suspend, and that nobody can set. On macOS,
 # CLOCK_MONOTONIC follows steps of the wall clock, even backwards.
@@ -185,6 +185,26 @@ def payloads(connection: Connection) -> Iterator[bytes]:
     return (decode(body["payload"]) for kind, body in connection.stream() if kind == "delivered")
 
 
+def register_snapshots(connection: Connection) -> Iterator[dict[str, Entry] | None]:
+    for kind, body in connection.stream():
+        if kind == "registers":
+            yield {entry["key"]: decode_entry(entry) for entry in body}
+        elif kind == "stale":
+            yield None
+
+
+def endpoints(connection: Connection) -> Iterator[dict[str, dict[str, bytes]]]:
+    for kind, body in connection.stream():
+        if kind == "live_view":
+            yield {
+                member["name"]: {key: decode(value) for key, value in member["values"].items()} for member in body
+            }
+
+
+def nothing(connection: Connection) -> Iterator[None]:
+    return (None for _ in connection.stream())
+
+
 class Agent:
     """The agent at a socket path. Each call opens its own connection, so threads may share this object.
 
@@ -300,6 +320,28 @@ class Agent:
         return self._subscribe("kv_watch", {"prefix": prefix, "initial": True}, snapshots)
 
     @contextmanager
+    def publish(self, key: str, value: bytes) -> Iterator[None]:
+        """Announces a value until the end of the block or of this process, and again after the agent's restart."""
+
+        def keep(replies: Iterator[None]) -> None:
+            with suppress(OSError, ValueError, RefusedError):
+                for _ in replies:
+                    pass
+
+        with self._subscribe("publish", {"key": key, "value": {"hex": value.hex()}}, nothing) as replies:
+            threading.Thread(target=keep, args=(replies,), daemon=True).start()
+            yield
+
+    def live_views(self, prefix: str) -> AbstractContextManager[Iterator[dict[str, dict[str, bytes]]]]:
+        """Subscribes to the published values with this prefix, by the name of their live member."""
+        return self._subscribe("live_views", {"prefix": prefix}, endpoints)
+
+    def holder(self, name: str) -> str | None:
+        """Returns the name of the member that holds a lock. It can be outdated at once."""
+        _, entries = self._call("locks", prefix=name)
+        return next((entry["name"] for entry in entries if entry["lock"] == name and entry["token"]), None)
+
+    @contextmanager
     def lock(self, name: str, *, wait_ms: int | None = None, ttl_ms: int | None = None) -> Iterator[Lock]:
         """Waits for a lock, even across a restart of the agent, and releases it at the end of the block."""
         connection, lock = self._acquire(name, wait_ms, ttl_ms)
@@ -344,10 +386,26 @@ class Registers:
     def get(self, key: str) -> Entry | None:
         return self._agent._get("register_get", key=key, fence=self._fence)
 
-    def list(self, prefix: str) -> dict[str, Entry]:
-        """Returns an atomic snapshot of the registers with this prefix."""
-        _, entries = self._agent._call("register_list", prefix=prefix, fence=self._fence)
+    def list(self, prefix: str, *, limit: int | None = None) -> dict[str, Entry]:
+        """Returns an atomic snapshot of the registers with this prefix, or of the first `limit` ones."""
+        _, entries = self._agent._call("register_list", prefix=prefix, limit=limit, fence=self._fence)
         return {entry["key"]: decode_entry(entry) for entry in entries}
+
+    def watch(self, prefix: str) -> AbstractContextManager[Iterator[dict[str, Entry] | None]]:
+        """Subscribes to atomic snapshots of a prefix. None means that the last one may be stale."""
+        return self._agent._subscribe("register_watch", {"prefix": prefix}, register_snapshots)
+
+    def write(self, values: dict[str, bytes | None], *, expect: dict[str, str] | None = None) -> str:
+        """Changes all registers or none, and returns their version. None deletes a key."""
+        conditions = expect or {}
+        if not conditions.keys() <= values.keys():
+            raise ValueError("a condition needs a change of its key")
+
+        writes = [
+            {"key": key, "value": None if value is None else {"hex": value.hex()}, "expect": conditions.get(key)}
+            for key, value in values.items()
+        ]
+        return self._write("register_write", writes=writes)
 
     def put(self, key: str, value: bytes, *, expect: str | None = None) -> str:
         """Writes a register, and returns its version. `expect` is as in `Agent.put`, but is atomic."""
@@ -373,7 +431,17 @@ def main(path: str) -> None:
         agent.put("flags/dark", b"on")
         print("flags after:", next(flags))
 
+    with agent.publish("svc/api", b"10.0.0.1:8080"), agent.live_views("svc/") as views:
+        print("services:", next(views))
+
+    with agent.registers().watch("config/") as configs:
+        print("configuration before:", next(configs))
+        agent.registers().write({"config/blue": b"90", "config/green": b"10"})
+        print("configuration after:", next(configs))
+
     with agent.lock("report") as lock:
+        print("the lock is held by", agent.holder("report"))
+
         # The checkpoint lets the next holder continue, and the fence keeps earlier holders from changing it.
         registers = agent.registers(fence=lock)
         checkpoint = registers.get("report/pages")

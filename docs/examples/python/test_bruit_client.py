@@ -98,6 +98,39 @@ class ClientTest(unittest.TestCase):
             with self.assert_refused("fenced"):
                 previous.put("key", b"late")
 
+    def test_a_register_watch_shows_a_write_whole(self) -> None:
+        registers = self.agent.registers()
+        long = bytes(64 << 10)
+        with registers.watch("a/") as snapshots:
+            self.assertEqual(next(snapshots), {})
+            version = registers.write({"a/1": b"one", "a/2": long, "a/3": None})
+            self.assertEqual(next(snapshots), {"a/1": Entry(b"one", version), "a/2": Entry(long, version)})
+
+        with self.assert_refused("conflict"):
+            registers.write({"a/0": b"", "a/2": None}, expect={"a/2": ""})
+        self.assertEqual(registers.list("a/", limit=1), {"a/1": Entry(b"one", version)})
+
+    def test_a_published_value_ends_with_its_connection(self) -> None:
+        with self.agent.live_views("svc/") as views:
+            self.assertEqual(next(views), {})
+            with self.agent.publish("svc/api", b"old"):
+                self.assertEqual(next(views), {"dev": {"svc/api": b"old"}})
+                with self.agent.publish("svc/api", b"new"):
+                    self.assertEqual(next(views), {"dev": {"svc/api": b"new"}})
+                self.assertEqual(next(views), {"dev": {"svc/api": b"old"}})
+            self.assertEqual(next(views), {})
+
+    def test_a_published_value_returns_after_a_restart(self) -> None:
+        with self.agent.publish("svc/api", b"here"):
+            self.stop(signal.SIGKILL)
+            self.start()
+            with self.agent.live_views("svc/") as views:
+                self.assertEqual(next(filter(None, views)), {"dev": {"svc/api": b"here"}})
+
+    def test_the_holder_of_a_lock_is_known(self) -> None:
+        with self.agent.lock("job"):
+            self.assertEqual((self.agent.holder("job"), self.agent.holder("jo")), ("dev", None))
+
     def test_a_watch_mirrors_its_prefix(self) -> None:
         for key in ("a/1", "a/2", "b/1"):
             self.agent.put(key, b"x")

@@ -25,7 +25,7 @@ pub(crate) use hooks::HookArgs;
 pub(crate) use kv::{KvCommand, PutArgs};
 pub(crate) use locks::LockArgs;
 pub(crate) use queries::{AnswerArgs, QueryArgs};
-pub(crate) use registers::{FenceArgs, RegisterCommand};
+pub(crate) use registers::{FenceArgs, RegisterCommand, WriteArgs};
 pub(crate) use schedules::{ScheduleArgs, ScheduleRole};
 pub(crate) use tools::{EstimateArgs, ReplayArgs};
 pub(crate) use values::Kinds;

@@ -5,6 +5,7 @@ pub(crate) mod agent;
 pub(crate) mod backlog;
 pub(crate) mod control;
 pub(crate) mod dev;
+pub(crate) mod discovery;
 mod errors;
 pub(crate) mod handler;
 pub(crate) mod hooks;

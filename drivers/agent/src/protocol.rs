@@ -47,7 +47,7 @@ use crate::protocol::info::InfoView;
 use crate::protocol::keyring::KeyView;
 use crate::protocol::line::LineView;
 use crate::protocol::locks::{LockRequest, LockView, LockedView};
-use crate::protocol::maps::{KvView, SnapshotView, ValueView, WriteView};
+use crate::protocol::maps::{KvView, LiveMemberView, SnapshotView, ValueView, WriteView};
 use crate::protocol::messages::{LostView, MessageView};
 use crate::protocol::probation::MemberEntryView;
 use crate::protocol::queries::{IncomingQueryView, QuerySummaryView, QueryView, ReplyView, ResponseView};
@@ -62,7 +62,7 @@ use crate::protocol::unknown_senders::UnknownSenderView;
 
 /// The revision of the stable part of the control protocol. It increases when requests or request fields are
 /// added.
-pub(crate) const REVISION: u32 = 3;
+pub(crate) const REVISION: u32 = 4;
 
 /// The maximum size of a request. It holds the largest payload even if JSON needs six bytes for each
 /// character.
@@ -184,6 +184,15 @@ pub(crate) enum Request {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         initial: bool,
     },
+    /// Writes a value to this member's map, and replies with `Published`. The value ends with the connection.
+    Publish {
+        key: String,
+        value: Bytes,
+    },
+    /// Replies with `Listening`, then a stream of `LiveView`, and finally `Ended`.
+    LiveViews {
+        prefix: String,
+    },
     /// Writes to the KV store: either all keys or none.
     KvWrite {
         writes: Vec<WriteView>,
@@ -231,6 +240,18 @@ pub(crate) enum Request {
         /// Whether the list leaves unused registers unused.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         inspect: bool,
+        /// The most registers to return.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        limit: Option<usize>,
+    },
+    /// Writes registers: either all keys or none.
+    RegisterWrite {
+        writes: Vec<WriteView>,
+        fence: Option<FenceView>,
+    },
+    /// Replies with `Listening`, then a stream of `Registers` and `Stale`, and finally `Ended`.
+    RegisterWatch {
+        prefix: String,
     },
     /// Imports a batch of a backup. The keys must be distinct.
     RegisterImport {
@@ -420,6 +441,8 @@ pub(crate) enum Reply {
     Keys(Vec<String>),
     Snapshot(SnapshotView),
     Changed(ValueView),
+    Published {},
+    LiveView(Vec<LiveMemberView>),
     /// The KV store was written. `replaced` counts the keys that had a local value. `without` counts the
     /// members that have no KV support.
     KvWritten {
@@ -450,6 +473,10 @@ pub(crate) enum Reply {
     },
     Register(RegisterView),
     Registers(Vec<RegisterView>),
+    /// The last `Registers` of a watch may be outdated.
+    Stale {
+        text: String,
+    },
     RegisterWritten {
         version: String,
     },

@@ -30,12 +30,14 @@ mod admin;
 mod callers;
 mod data_waits;
 pub(crate) mod live;
+mod lock_holders;
 mod locks;
 mod monitoring;
 mod node_cell;
 mod queries;
 mod recorder;
 mod register_callers;
+mod register_watches;
 mod registers;
 mod requests;
 mod schedules;
@@ -52,12 +54,15 @@ mod wall_clock;
 use callers::{Callers, Issuer, StepResult};
 use data_waits::is_kv_confirmation;
 pub(crate) use data_waits::{FETCH_WAIT, FLUSH_WAIT};
+pub use lock_holders::LockHolder;
+pub(crate) use lock_holders::{HOLDER_ATTEMPTS, HOLDER_TIMEOUT};
 use locks::LockUsers;
 pub(crate) use locks::finish_time;
 use monitoring::Monitoring;
 use node_cell::NodeCell;
 use queries::QueryReaders;
 use recorder::Recorder;
+pub(crate) use register_watches::WatchItem;
 use requests::is_request_command;
 pub(crate) use settings::{Settings, Started};
 use setup::Lookup;
@@ -360,6 +365,7 @@ impl Driver {
         let result = self.perform_actions(issuer, out, first_action);
         self.release_untaken_shards(out);
         self.submit_queued_register_requests(out);
+        self.retry_register_watches(out);
 
         let may_change_status =
             !is_request && !matches!(result.answer, None | Some(Ok(Answer::Requested(_))));
@@ -418,7 +424,7 @@ impl Driver {
 
     fn perform(&mut self, action: Action<'_>, issuer: &mut Issuer, result: &mut StepResult) {
         if let (Some(notices), Action::Notify(notice)) = (&mut self.app_notices, &action)
-            && !self.callers.registers.awaits(notice)
+            && !self.callers.awaits(notice)
         {
             notices.push_back(notice.clone().into_owned());
         }
@@ -440,6 +446,11 @@ impl Driver {
                 result.taken = Some(request);
             }
             Action::Notify(Notice::Register { id, result }) => self.on_register_result(id, result),
+            Action::Notify(Notice::RegistersChanged { prefix, result })
+                if self.callers.register_watches.has(&prefix) =>
+            {
+                self.on_registers_changed(&prefix, result);
+            }
             Action::Notify(Notice::Administered { id, result }) => self.on_admin_result(id, result),
             Action::Notify(notice) => self.notify(notice.into_owned()),
             Action::Store { slot, serial, bytes } => {
@@ -485,6 +496,7 @@ impl Driver {
             Notice::Departed { acknowledged, .. } => {
                 self.lifecycle.departed = Some(*acknowledged && !self.lifecycle.has_lost_data);
             }
+            Notice::LockList { from, skip: 0, lines } => self.on_lock_list(from, lines),
             Notice::Member { .. } => self.subscribers.view_version += 1,
             Notice::StoreChanged => self.subscribers.store_version += 1,
             Notice::Lock { name, state: LockState::Lost { .. } } => self.on_lock_lost(name),
@@ -567,7 +579,12 @@ impl Driver {
             return None;
         }
 
-        let own = [self.locks_due(), self.next_register_deadline(), self.supervisors.next_check];
+        let own = [
+            self.locks_due(),
+            self.next_register_deadline(),
+            self.callers.register_watches.retry_at,
+            self.supervisors.next_check,
+        ];
         own.into_iter().chain([self.node.next_wake()]).flatten().min()
     }
 

@@ -70,6 +70,7 @@ pub mod data {
 
 /// The states of the quorum, the leader, locks and shards, and the roster of voters.
 pub mod coordination {
+    pub use crate::driver::LockHolder;
     pub use crate::schedule::{RunState, ScheduleStatus};
     #[doc(inline)]
     pub use bruit_core::election::Leadership;

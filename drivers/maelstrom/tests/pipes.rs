@@ -157,7 +157,7 @@ fn three_processes_serve_lin_kv_over_pipes() {
         (json!({"type": "read", "key": 0}), json!({"type": "read_ok", "value": [2]})),
         (json!({"type": "read", "key": "0"}), error(20)),
         (json!({"type": "write", "key": 0}), error(12)),
-        (json!({"type": "write", "key": 0, "value": "x".repeat(960)}), error(12)),
+        (json!({"type": "write", "key": 0, "value": "x".repeat(65 << 10)}), error(12)),
         (json!({"type": "txn"}), error(10)),
     ];
 

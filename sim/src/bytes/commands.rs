@@ -6,7 +6,7 @@ use bruit_core::admin::{AdminOp, AdminRequest};
 use bruit_core::quorum::{self, NodeStatus};
 use bruit_core::registers::{Fence, Recovery, RegisterRequest};
 use bruit_core::requests::{RequestReply, ShardRequest};
-use bruit_core::{Admission, Command, Expect, MessageId, Node, Version};
+use bruit_core::{Admission, Command, Expect, MessageId, Node, Version, Write};
 
 use super::arguments::Arguments;
 use super::choices::Choices;
@@ -17,7 +17,7 @@ use super::voters::{VOTERS, Voters};
 const STEPS_MAX: usize = 24;
 /// The number of byte values that select a command. Raising it changes the meaning of the stored fuzz inputs
 /// that have a higher byte in such a position.
-const COMMAND_CODE_COUNT: u8 = 56;
+const COMMAND_CODE_COUNT: u8 = 58;
 
 /// Runs the fuzz target `commands`. In a cluster with a leader, KV keys and held locks, the members receive
 /// commands of every kind, with empty, ordinary, maximal and oversized arguments.
@@ -124,6 +124,8 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
         53 => Command::SendDatagram { to: arguments.id(), port: 1, bytes: arguments.text().into() },
         54 => Command::FlushKv,
         55 => Command::DeclareAddress(arguments.addr().ip()),
+        56 => Command::WatchRegisters(arguments.text()),
+        57 => Command::UnwatchRegisters(arguments.text()),
         _ => return None,
     })
 }
@@ -157,12 +159,21 @@ fn query_id(arguments: &mut Arguments<'_>, node: &Node) -> MessageId {
 
 fn register_request(arguments: &mut Arguments<'_>) -> RegisterRequest {
     let key = arguments.text();
-    let request = match arguments.0.byte() % 4 {
+    let request = match arguments.0.byte() % 6 {
         0 => RegisterRequest::get(key),
-        // A value of 705 bytes just fits with the longest key.
-        1 => RegisterRequest::put(key, vec![7; arguments.one_of(&[0, 1, 705, 960, 961])]),
+        // A value of 705 bytes just fits a datagram with the longest key.
+        1 => RegisterRequest::put(key, vec![7; arguments.one_of(&[0, 1, 705, 960, 961, 65_536, 66_561])]),
         2 => RegisterRequest::delete(key),
-        _ => RegisterRequest::list(key),
+        3 => RegisterRequest::list(key),
+        4 => RegisterRequest::list_first(key, arguments.one_of(&[0, 1, usize::MAX])),
+        _ => {
+            let long = Write::put(arguments.text(), vec![7; arguments.one_of(&[0, 2_000])]);
+            RegisterRequest::write(
+                [Write::delete(key), long.expect(Expect::Nothing)]
+                    .into_iter()
+                    .take(arguments.one_of(&[0, 1, 2])),
+            )
+        }
     };
 
     let version = Version { epoch: arguments.number(u64::MAX), number: arguments.number(u64::MAX) };

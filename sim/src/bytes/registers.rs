@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use bruit_core::registers::{Fence, Recovery, RegisterRequest};
 use bruit_core::wire::{Message, RegisterBatch};
-use bruit_core::{Command, ConfigError, Expect, NodeId, Slot};
+use bruit_core::{Command, ConfigError, Expect, NodeId, Slot, Write};
 
 use super::choices::Choices;
 use super::voters::{Route, VOTERS, Voters};
@@ -111,7 +111,7 @@ fn restart_damaged(voters: &mut Voters, choices: &mut Choices<'_>) {
 
 fn command(choices: &mut Choices<'_>) -> Command {
     let key = format!("r{}", choices.position(4));
-    Command::Register(match choices.byte() % 12 {
+    Command::Register(match choices.byte() % 16 {
         0 => RegisterRequest::get(key),
         1 => RegisterRequest::list(""),
         2 => {
@@ -126,7 +126,14 @@ fn command(choices: &mut Choices<'_>) -> Command {
         8 => return Command::RecoverRegisters(Recovery::From(NodeId(1))),
         9 => return Command::RecoverRegisters(Recovery::Empty),
         10 => return Command::Resign,
-        _ => return Command::Stand,
+        11 => return Command::Stand,
+        12 => RegisterRequest::put(key, vec![1; 5_000]),
+        13 => RegisterRequest::write([
+            Write::put(key, "v").expect(Expect::Nothing),
+            Write::put("r", vec![1; 2_000]),
+        ]),
+        14 => RegisterRequest::list_first("", 1),
+        _ => return Command::WatchRegisters(key),
     })
 }
 

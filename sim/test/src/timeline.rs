@@ -287,6 +287,12 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
             Err(error) => format!("fails administrative request {id}: {error}"),
         }),
         Notice::RegisterState(state) => Some(format!("registers: {state}")),
+        Notice::RegistersChanged { prefix, result: Ok(rows) } => {
+            Some(format!("sees {} registers under {prefix:?}", rows.len()))
+        }
+        Notice::RegistersChanged { prefix, result: Err(error) } => {
+            Some(format!("may have stale registers under {prefix:?}: {error}"))
+        }
         Notice::RegistersReplaced { keys } => Some(format!("replaces its copy of {keys} registers")),
         other => Some(format!("reports {other:?}")),
     }
@@ -323,6 +329,10 @@ pub fn describe_register_request(request: &RegisterRequest) -> String {
         RegisterOp::Put(value) => format!("put {key:?}{}", describe_payload("", value)),
         RegisterOp::Delete => format!("delete {key:?}"),
         RegisterOp::List => format!("list {key:?}"),
+        RegisterOp::ListFirst(count) => format!("list of the first {count} under {key:?}"),
+        RegisterOp::Write(writes) => {
+            format!("write{}", writes.iter().map(describe_write).collect::<String>())
+        }
         _ => format!("get {key:?}"),
     };
     let condition = match request.expect {
@@ -348,12 +358,14 @@ pub(crate) fn describe_register_result(result: &Result<RegisterResponse, Registe
     }
 }
 
-fn describe_command(command: &Command) -> String {
-    let describe_write = |write: &Write| match &write.value {
+fn describe_write(write: &Write) -> String {
+    match &write.value {
         Some(value) => format!(" {}{}", write.key, describe_payload("", value)),
         None => format!(" {} deleted", write.key),
-    };
+    }
+}
 
+fn describe_command(command: &Command) -> String {
     match command {
         Command::Register(request) | Command::RegisterWithin { request, .. } => {
             describe_register_request(request)

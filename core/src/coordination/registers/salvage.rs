@@ -28,7 +28,7 @@ impl Salvage {
     #[must_use]
     pub fn read(snapshot: &[u8], log: &[u8]) -> Self {
         let table = Table::decode(snapshot).unwrap_or_default();
-        let rows = table.encode_list("", usize::MAX).and_then(|list| decode_list(&list));
+        let rows = table.encode_list("", usize::MAX, usize::MAX).and_then(|list| decode_list(&list));
         let mut salvage = Self { registers: rows.into_iter().flatten().collect(), has_gaps: false };
 
         let mut reader = Reader::new(log);

@@ -9,9 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::codec::{Codec, codec};
 use super::env::Env;
-use super::message::{Change, Entry, Outcome, ReplicaSet, Stamp, are_valid_sets};
-use crate::api::expect::Expect;
-use crate::api::register::{Fence, Register};
+use super::message::{Change, Digest, Entry, Outcome, ReplicaSet, Stamp, are_valid_sets};
+use crate::api::register::{Fence, Register, RegisterOp, RegisterRequest};
 use crate::base::id::Version;
 use crate::base::limits::{FENCES_MAX, LOCK_TOKENS, REGISTER_BYTES_MAX, REGISTERS_QUOTA_MAX};
 use crate::wire::Reader;
@@ -44,7 +43,7 @@ pub(super) struct Table {
 codec!(struct StoredFence { token, used_at });
 codec!(struct Table { origin, stamp, sets, evicted_token, fences, bytes, rows });
 
-fn row_bytes(key: &str, value: Option<&Vec<u8>>) -> usize {
+fn row_bytes(key: &str, value: Option<&[u8]>) -> usize {
     value.map_or(0, |value| ROW_BYTES + key.len() + value.len())
 }
 
@@ -173,7 +172,7 @@ impl Table {
         for change in entry.changes {
             match change {
                 Change::Row { key, value } => {
-                    self.bytes = self.bytes_after_write(&key, value.as_ref());
+                    self.bytes = self.bytes - self.stored_bytes(&key) + row_bytes(&key, value.as_deref());
                     match value {
                         Some(value) => {
                             self.rows.insert(key, Register { value, version: self.stamp.version() })
@@ -194,8 +193,8 @@ impl Table {
         }
     }
 
-    fn bytes_after_write(&self, key: &str, value: Option<&Vec<u8>>) -> usize {
-        self.bytes - row_bytes(key, self.rows.get(key).map(|row| &row.value)) + row_bytes(key, value)
+    fn stored_bytes(&self, key: &str) -> usize {
+        row_bytes(key, self.rows.get(key).map(|row| row.value.as_slice()))
     }
 
     /// Checks a fencing token, and returns the changes that record it, if it is new (rule I9).
@@ -237,34 +236,52 @@ impl Table {
         named.min_by_key(|(lock, stored)| (held.contains(lock), stored.used_at)).map(|(lock, _)| *lock)
     }
 
-    /// Checks the precondition of a put or a delete, and the quota.
-    pub(super) fn check_write(
-        &self,
-        key: &str,
-        value: Option<&Vec<u8>>,
-        expect: Expect,
-        quota: usize,
-    ) -> Result<(), Outcome> {
-        let version = self.rows.get(key).map(|row| row.version);
-        if !expect.holds(version) {
-            return Err(Outcome::Conflict(version));
+    /// Checks all conditions of a write against the current state.
+    pub(super) fn check_conditions(&self, request: &RegisterRequest) -> Result<(), Outcome> {
+        for (index, (key, _, expect)) in request.changes().enumerate() {
+            let version = self.rows.get(key).map(|row| row.version);
+            if !expect.holds(version) {
+                let has_several = matches!(request.op, RegisterOp::Write(_));
+                return Err(if has_several {
+                    Outcome::ConflictAt { index, version }
+                } else {
+                    Outcome::Conflict(version)
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the size of the table after these changes, which have distinct keys.
+    pub(super) fn check_quota(&self, rows: &[Change], quota: usize) -> Result<(), Outcome> {
+        let mut bytes = self.bytes;
+        for change in rows {
+            if let Change::Row { key, value } = change {
+                bytes = bytes - self.stored_bytes(key) + row_bytes(key, value.as_deref());
+            }
         }
 
         // A write that needs no more space is allowed even if the quota was lowered below the table's size.
-        let bytes = self.bytes_after_write(key, value);
         if bytes > quota.max(self.bytes) { Err(Outcome::OverQuota { bytes, max: quota }) } else { Ok(()) }
     }
 
-    pub(super) fn get(&self, key: &str) -> Option<Register> {
-        self.rows.get(key).cloned()
+    pub(super) fn get(&self, key: &str) -> Option<&Register> {
+        self.rows.get(key)
     }
 
-    /// Encodes the registers with a prefix. Returns `None` if they take more than `bytes_max`.
-    pub(super) fn encode_list(&self, prefix: &str, bytes_max: usize) -> Option<Vec<u8>> {
+    fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = (&String, &Register)> {
         let rows = self.rows.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        rows.take_while(move |(key, _)| key.starts_with(prefix))
+    }
 
+    pub(super) fn digest(&self, prefix: &str) -> Digest {
+        Digest::of(self.with_prefix(prefix).map(|(_, register)| register))
+    }
+
+    /// Encodes the first `count` registers with a prefix. Returns `None` if they take more than `bytes_max`.
+    pub(super) fn encode_list(&self, prefix: &str, count: usize, bytes_max: usize) -> Option<Vec<u8>> {
         let mut out = Vec::new();
-        for (key, register) in rows.take_while(|(key, _)| key.starts_with(prefix)) {
+        for (key, register) in self.with_prefix(prefix).take(count) {
             key.write(&mut out);
             register.write(&mut out);
             if out.len() > bytes_max {

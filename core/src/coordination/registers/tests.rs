@@ -10,6 +10,7 @@ mod fences;
 mod formats;
 mod histories;
 mod history;
+mod large;
 mod model;
 mod overload;
 mod prior_use;
@@ -18,6 +19,7 @@ mod requests;
 mod retries;
 mod timeouts;
 mod voters;
+mod watches;
 
 use std::string::String;
 use std::vec::Vec;

@@ -25,7 +25,7 @@ pub(super) fn cost(request: &RegisterRequest) -> usize {
 }
 
 /// Returns the space that a request takes on the path to the leader.
-pub(super) const fn encoded_bytes(request: &RegisterRequest) -> usize {
+pub(super) fn encoded_bytes(request: &RegisterRequest) -> usize {
     request.payload_bytes() + MESSAGE_OVERHEAD_BYTES
 }
 
@@ -89,7 +89,7 @@ impl Window {
             Load::Light => self.bytes,
             // A queue at the leader leads back to the initial window.
             Load::Full if is_reduced => self.bytes + cost / 4,
-            Load::Full => (self.bytes - cost / 2).max(INITIAL_WINDOW_BYTES),
+            Load::Full => self.bytes.saturating_sub(cost / 2).max(INITIAL_WINDOW_BYTES),
             // The excess then waits on this member, where it costs no traffic.
             Load::Excessive => self.bytes.saturating_sub(cost).min(in_flight()),
         };

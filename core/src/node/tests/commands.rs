@@ -145,6 +145,8 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::SendDatagram { to: NodeId(2), port: short, bytes: payload() },
         Command::FlushKv,
         Command::DeclareAddress([10, 0, 0, 1].into()),
+        Command::WatchRegisters(name()),
+        Command::UnwatchRegisters(name()),
     ]
 }
 
@@ -170,6 +172,7 @@ const fn has_limits(command: &Command) -> bool {
         | Command::KvIfChanged(_)
         | Command::QueryTo { .. }
         | Command::Register(_)
+        | Command::WatchRegisters(_)
         | Command::Request(_)
         | Command::Administer(_)
         | Command::LockAsStandby(_)
@@ -200,6 +203,7 @@ const fn has_limits(command: &Command) -> bool {
         | Command::Discovery(_)
         | Command::NewCluster
         | Command::FlushKv
+        | Command::UnwatchRegisters(_)
         | Command::DeclareAddress(_)
         | Command::PredecessorEnded { .. }
         | Command::PersistBeforeStop

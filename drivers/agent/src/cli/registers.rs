@@ -19,6 +19,25 @@ pub(crate) struct FenceArgs {
     pub(crate) fenced: Option<bool>,
 }
 
+/// The changes and the conditions of an atomic write.
+#[derive(Debug, Args)]
+pub(crate) struct WriteArgs {
+    /// Set this key to this value.
+    #[arg(long, num_args = 2, value_names = ["KEY", "VALUE"], allow_negative_numbers = true, required_unless_present = "delete")]
+    pub(crate) put: Vec<String>,
+    /// Delete this key.
+    #[arg(long, value_name = "KEY")]
+    pub(crate) delete: Vec<String>,
+    /// Write only if this key, which is one of the changed keys, has this version.
+    #[arg(long, num_args = 2, value_names = ["KEY", "VERSION"])]
+    pub(crate) if_version: Vec<String>,
+    /// Write only if this key, which is one of the changed keys, has no value.
+    #[arg(long, value_name = "KEY")]
+    pub(crate) if_absent: Vec<String>,
+    #[command(flatten)]
+    pub(crate) fence: FenceArgs,
+}
+
 /// The commands for registers.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegisterCommand {
@@ -43,7 +62,7 @@ pub(crate) enum RegisterCommand {
         /// The key, at most 255 bytes.
         #[arg(value_parser = key)]
         key: String,
-        /// The value, or - to read raw bytes from standard input. At most 960 bytes together with the key.
+        /// The value, or - to read raw bytes from standard input. At most 64 KiB.
         #[arg(allow_negative_numbers = true)]
         value: OsString,
         /// Write only if the register currently has this version (compare-and-set).
@@ -68,13 +87,30 @@ pub(crate) enum RegisterCommand {
         #[command(flatten)]
         fence: FenceArgs,
     },
+    /// Change several registers atomically, and print their new version.
+    ///
+    /// Either all conditions hold and all changes happen, or nothing changes. Each option can be repeated. The keys
+    /// and values take at most 64 KiB together.
+    Write(WriteArgs),
     /// List registers with their values and versions.
     List {
         /// Only keys with this prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
+        /// Only this many registers, those with the lowest keys.
+        #[arg(long, value_name = "COUNT")]
+        limit: Option<usize>,
         #[command(flatten)]
         fence: FenceArgs,
+    },
+    /// Print the registers with a prefix, and again after each change.
+    ///
+    /// Each table is an atomic snapshot, and states can be skipped. A line `stale` means that the last table may be
+    /// outdated.
+    Watch {
+        /// Only keys with this prefix.
+        #[arg(default_value = "", hide_default_value = true)]
+        prefix: String,
     },
     /// Show whether the registers serve requests, and if not, why.
     ///

@@ -2,10 +2,11 @@
 
 mod fence;
 mod session;
+mod write;
 
 use std::path::{Path, PathBuf};
 
-use bruit::core::limits::{REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX};
+use bruit::core::limits::{REGISTER_BYTES_MAX, REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX};
 use bruit::data::RegisterRequest;
 use serde_json::json;
 
@@ -16,6 +17,8 @@ use crate::base::label::{key_count, quoted};
 use crate::base::output::{print, print_raw, warn};
 use crate::cli::RegisterCommand;
 use crate::client::backup::Backup;
+use crate::client::connection::{Agent, connect};
+use crate::client::follow;
 use crate::client::kv::{print_imported, print_value, require_prefix, unexpected_reply};
 use crate::client::quota::{Quota, Target};
 use crate::client::text::text;
@@ -47,12 +50,28 @@ pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: boo
             expect: if_version.map(|version| version.to_string()),
             fence: read_fence(*fence)?,
         },
-        RegisterCommand::List { prefix, fence } => {
-            Request::RegisterList { prefix: prefix.clone(), fence: read_fence(*fence)?, inspect: false }
+        RegisterCommand::Write(args) => {
+            Request::RegisterWrite { writes: write::writes(args)?, fence: read_fence(args.fence)? }
         }
-        RegisterCommand::Export { prefix, fence } => {
-            Request::RegisterList { prefix: prefix.clone(), fence: read_fence(*fence)?, inspect: true }
+        RegisterCommand::List { prefix, limit, fence } => Request::RegisterList {
+            prefix: prefix.clone(),
+            fence: read_fence(*fence)?,
+            inspect: false,
+            limit: *limit,
+        },
+        RegisterCommand::Watch { prefix } => {
+            let stream = connect(control)?;
+            return follow::listen(
+                &mut Agent::send(&stream, &Request::RegisterWatch { prefix: prefix.clone() })?,
+                json,
+            );
         }
+        RegisterCommand::Export { prefix, fence } => Request::RegisterList {
+            prefix: prefix.clone(),
+            fence: read_fence(*fence)?,
+            inspect: true,
+            limit: None,
+        },
         RegisterCommand::Status | RegisterCommand::Recover { yes: false, .. } => Request::RegisterStatus {},
         RegisterCommand::Recover { from, empty, yes: true } => {
             let unnamed = if *empty { RecoverySource::Empty } else { RecoverySource::Latest };
@@ -99,7 +118,12 @@ pub(super) fn list(
     prefix: &str,
     fence: Option<&FenceView>,
 ) -> Result<Vec<RegisterView>, Failure> {
-    let request = Request::RegisterList { prefix: prefix.to_owned(), fence: fence.cloned(), inspect: true };
+    let request = Request::RegisterList {
+        prefix: prefix.to_owned(),
+        fence: fence.cloned(),
+        inspect: true,
+        limit: None,
+    };
     let Reply::Registers(registers) = session.request(&request)? else { return Err(unexpected_reply()) };
     Ok(registers)
 }
@@ -152,7 +176,7 @@ fn import(
     // The writes of a batch run in any order, so a batch must not span both phases.
     let mut written = 0;
     let mut kept = 0;
-    for batch in phases.iter().flat_map(|phase| phase.chunks(REGISTER_REQUESTS_MAX)) {
+    for batch in phases.iter().flat_map(|phase| batches(phase)) {
         let entries =
             batch.iter().filter_map(|write| Some((write.key.clone(), write.value.clone()?))).collect();
         let reply = session.request(&Request::RegisterImport { entries, if_absent, fence: fence.cloned() });
@@ -165,6 +189,23 @@ fn import(
 
     print_imported(written, kept, json);
     Ok(())
+}
+
+/// Divides the writes into batches that each fit a request, and finish within one timeout.
+fn batches(writes: &[WriteView]) -> impl Iterator<Item = &[WriteView]> {
+    let bytes = |write: &WriteView| {
+        write.key.len() + write.value.as_ref().and_then(Bytes::to_vec).map_or(0, |value| value.len())
+    };
+    let mut rest = writes;
+
+    std::iter::from_fn(move || {
+        let mut total = 0;
+        let fitting = rest.iter().take(REGISTER_REQUESTS_MAX).take_while(|write| {
+            total += bytes(write);
+            total <= REGISTER_BYTES_MAX
+        });
+        rest.split_off(..fitting.count().max(1))
+    })
 }
 
 /// Returns the leader's quota. If it is unknown, assumes the agent's quota.

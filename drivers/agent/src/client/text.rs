@@ -55,7 +55,7 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Majority { .. } => "majority   acknowledged by more than half of the members\n".to_owned(),
         Reply::All { without, .. } => format!("all        {}\n", log::reached_all(without)),
         Reply::TimedOut { missing, .. } => format!("timed-out  {}\n", log::timed_out(missing)),
-        Reply::Listening {} | Reply::Ended {} => String::new(),
+        Reply::Listening {} | Reply::Ended {} | Reply::Published {} | Reply::LiveView(_) => String::new(),
         Reply::Delivered(message) => format!("delivered  {}\n", message.line(&message.payload.escaped())),
         Reply::PossiblyLost {} => "lost       possibly broadcasts of members that are forgotten\n".to_owned(),
         Reply::Lost(lost) => format!("lost       {}\n", lost.line()),
@@ -138,6 +138,7 @@ fn unescaped_text(reply: &Reply) -> String {
         }
         Reply::Register(register) => register.value.escaped() + "\n",
         Reply::Registers(registers) => RegisterView::table(registers),
+        Reply::Stale { text } => format!("stale      {text}\n"),
         Reply::RegisterStatus(status) => status.text(),
         Reply::RegistersRecovered { keys } => format!("recovered  {}\n", key_count(*keys)),
         Reply::KvImported { .. }

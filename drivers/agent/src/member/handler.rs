@@ -23,6 +23,7 @@ use crate::base::label::quoted;
 use crate::base::roster::RosterFile;
 use crate::base::voters::is_voter;
 use crate::member::control::Caller;
+use crate::member::discovery::Publications;
 use crate::member::hooks::QueryResponders;
 use crate::member::hub::NoticeHub;
 use crate::member::live_config::LiveConfig;
@@ -38,7 +39,7 @@ use crate::protocol::member::MemberView;
 use crate::protocol::probation::MemberEntryView;
 use crate::protocol::quorum::{DomainView, StatusView};
 use crate::protocol::refusal::{Code, Refusal};
-use crate::protocol::registers::put_request;
+use crate::protocol::registers::{list_request, put_request, write_request};
 use crate::protocol::shards;
 use crate::protocol::top::TopView;
 use crate::protocol::warnings::HealthWarning;
@@ -63,6 +64,7 @@ pub(crate) struct RequestHandler {
     pub(crate) recent: Arc<RecentActivity>,
     pub(crate) unknown_senders: Arc<UnknownSenders>,
     pub(crate) locks: Arc<Locks>,
+    pub(crate) publications: Publications,
     /// The member names that were passed to `--voters`.
     pub(crate) voters: Vec<String>,
     pub(crate) transport: bruit::transport::Transport,
@@ -205,6 +207,8 @@ impl RequestHandler {
             Request::Keys { prefix } => Ok(self.keys(&prefix)),
             Request::Snapshot {} => Ok(self.snapshot()),
             Request::Watch { prefix, initial } => self.watch(&prefix, initial.into(), caller),
+            Request::Publish { key, value } => self.publish(&key, &value, caller),
+            Request::LiveViews { prefix } => self.live_views(prefix, caller),
             Request::KvWrite { writes } => self.kv_write(writes, caller),
             Request::KvImport { writes, .. } => self.kv_import(writes),
             Request::KvGet { key } => {
@@ -221,7 +225,13 @@ impl RequestHandler {
             Request::RegisterDelete { key, expect, fence } => {
                 self.register_write(RegisterRequest::delete(key), expect.as_deref(), fence)
             }
-            Request::RegisterList { prefix, fence, inspect } => self.register_list(prefix, fence, inspect),
+            Request::RegisterList { prefix, fence, inspect, limit } => {
+                self.register_list(list_request(prefix, inspect, limit), fence)
+            }
+            Request::RegisterWrite { writes, fence } => {
+                self.register_write(write_request(writes)?, None, fence)
+            }
+            Request::RegisterWatch { prefix } => self.register_watch(prefix, caller),
             Request::RegisterImport { entries, if_absent, fence } => {
                 self.register_import(entries, if_absent, fence)
             }

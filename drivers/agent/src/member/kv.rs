@@ -148,7 +148,7 @@ impl RequestHandler {
             }
         }
 
-        while let Some(update) = subscription.next_update(&mut watch, &self.bruit)? {
+        while let Some(update) = subscription.next_item(|within| watch.next_within(within), &self.bruit)? {
             for reply in replies(update) {
                 send(reply)?;
             }

@@ -114,7 +114,7 @@ impl RequestHandler {
             }
         }
 
-        while let Some(update) = subscription.next_update(&mut watch, &self.bruit)? {
+        while let Some(update) = subscription.next_item(|within| watch.next_within(within), &self.bruit)? {
             for change in self.bruit.read(|node| replies(node, update)) {
                 send(change)?;
             }

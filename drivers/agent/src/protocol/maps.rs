@@ -72,6 +72,14 @@ pub(crate) fn values_text(values: &[ValueView]) -> String {
     table(["MEMBER", "STATE", "VALUE", "EXPIRES IN", "VERSION"], &values.iter().map(row).collect::<Vec<_>>())
 }
 
+/// A live member, with the values of its map that have a prefix.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LiveMemberView {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) values: BTreeMap<String, Bytes>,
+}
+
 /// A client's request to write one key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

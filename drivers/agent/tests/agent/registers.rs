@@ -147,7 +147,7 @@ fn a_backup_with_an_oversized_entry_imports_nothing() {
     let backup = format!(
         "{}\n{}",
         json!({ "key": "a", "value": "" }),
-        json!({ "key": "b", "value": "x".repeat(960) })
+        json!({ "key": "b", "value": "x".repeat(65 << 10) })
     );
     assert_outcome(&import(&agent, dir.path(), &backup, &[]), 3, "key \"b\"");
     assert_outcome(&register(&agent, "list"), 0, "none");

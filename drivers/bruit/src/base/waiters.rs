@@ -43,6 +43,8 @@ pub enum Topic {
     Keys(KeySpace, String),
     /// The turn of one local user of a lock.
     LockUser(u64),
+    /// The watch of the registers with this prefix.
+    Registers(String),
 }
 
 /// A store whose keys can be watched.

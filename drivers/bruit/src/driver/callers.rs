@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use bruit_core::admin::{AdminError, AdminResponse};
 use bruit_core::requests::{RequestId, TakenRequest};
-use bruit_core::{Answer, Config, PingId, Rejected};
+use bruit_core::{Answer, Config, Notice, PingId, Rejected};
 
-use super::PingResult;
 use super::register_callers::{self, RegisterCallers};
+use super::register_watches::RegisterWatches;
+use super::{LockHolder, PingResult};
 use crate::base::oneshot::ResultSender;
 use crate::error::RequestError;
 
@@ -38,6 +39,9 @@ pub(super) struct StepResult {
 #[derive(Debug)]
 pub(super) struct Callers {
     pub(super) registers: RegisterCallers,
+    pub(super) register_watches: RegisterWatches,
+    /// The callers that wait for the holder of a lock, each with its name.
+    pub(super) lock_holders: Vec<(String, ResultSender<Option<LockHolder>, Rejected>)>,
     pub(super) requests: BTreeMap<RequestId, RequestCaller>,
     pub(super) admin: BTreeMap<RequestId, AdminCaller>,
     pub(super) pings: BTreeMap<PingId, Option<PingResult>>,
@@ -47,10 +51,18 @@ impl Callers {
     pub(super) fn new(config: &Config) -> Self {
         Self {
             registers: RegisterCallers::new(config.registers.effective_timeout(config)),
+            register_watches: RegisterWatches::default(),
+            lock_holders: Vec::new(),
             requests: BTreeMap::new(),
             admin: BTreeMap::new(),
             pings: BTreeMap::new(),
         }
+    }
+
+    /// Returns whether a notice about the registers is for a handle, and not for the application.
+    pub(super) fn awaits(&self, notice: &Notice<'_>) -> bool {
+        matches!(notice, Notice::Register { id, .. } if self.registers.in_flight.contains_key(id))
+            || matches!(notice, Notice::RegistersChanged { prefix, .. } if self.register_watches.has(prefix))
     }
 
     /// Takes over the issuer if the answer has the id of its request.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bruit_core::Time;
 use bruit_core::registers::{
     RegisterError as ErrorKind, RegisterRequest, RegisterResponse, RequestId, RequestQueue,
 };
-use bruit_core::{Notice, Time};
 
 use super::update_turns::Turns;
 use super::updates::Updates;
@@ -80,11 +80,6 @@ impl RegisterCallers {
 
     pub(super) fn on_accepted(&mut self, id: RequestId, caller: Caller) {
         self.in_flight.insert(id, caller);
-    }
-
-    /// Returns whether a notice has the result of a request that the driver has submitted.
-    pub(super) fn awaits(&self, notice: &Notice<'_>) -> bool {
-        matches!(notice, Notice::Register { id, .. } if self.in_flight.contains_key(id))
     }
 
     /// Returns whether nobody waits for the result of a caller's request any longer.

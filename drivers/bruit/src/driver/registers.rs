@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use bruit_core::election::Leadership::{Following, Leading};
 use bruit_core::registers::{
-    Dequeued, RegisterError as ErrorKind, RegisterOp, RegisterRequest, RegisterResponse, RegisterState,
-    RequestId,
+    Dequeued, RegisterError as ErrorKind, RegisterRequest, RegisterResponse, RegisterState, RequestId,
 };
 use bruit_core::{Command, Event, Notice, Outbox, Rejected, Time};
 
@@ -44,8 +43,10 @@ impl Driver {
             return RegisterCall::failed(ErrorKind::Rejected(rejected).into());
         }
 
-        if self.callers.registers.updates.get(&request.key).is_some() {
-            self.change_turns(&request.key.as_str().into(), out, |turns, _| turns.close_abandoned());
+        for (key, ..) in request.changes() {
+            if self.callers.registers.updates.get(key).is_some() {
+                self.change_turns(&key.into(), out, |turns, _| turns.close_abandoned());
+            }
         }
 
         let (sender, call) = RegisterCall::channel();
@@ -114,10 +115,10 @@ impl Driver {
         timeout: Option<Duration>,
         recipient: Recipient,
     ) {
-        let kind = match (&request.op, request.fence) {
-            (RegisterOp::Get | RegisterOp::List, None) => CallKind::Read,
-            (RegisterOp::Get | RegisterOp::List, Some(_)) => CallKind::FencedRead(request.clone()),
-            _ => CallKind::Write,
+        let kind = match request.fence {
+            _ if request.is_write() => CallKind::Write,
+            Some(_) => CallKind::FencedRead(request.clone()),
+            None => CallKind::Read,
         };
         let waits_until = timeout.map(|timeout| self.clock.now() + timeout.min(self.register_timeout()));
         self.queue_register_request(request, Caller { kind, waits_until, recipient });
@@ -248,7 +249,7 @@ impl Driver {
                 self.queue_register_request(request, caller);
             }
             (result, caller) => {
-                let result = result.map_err(|kind| RegisterError::with_member_names(kind, &self.node));
+                let result = result.map_err(|kind| RegisterError::of_request(kind, id, &self.node));
                 self.finish_register_request(caller, result);
             }
         }

@@ -45,6 +45,7 @@ impl Standbys {
             Notice::QuorumState { .. }
             | Notice::Roster { .. }
             | Notice::RegistersReplaced { .. }
+            | Notice::RegistersChanged { .. }
             | Notice::RegisterState(RegisterState::NeedsRecovery(_)) => self.disturbed_at = now,
             Notice::Lock { name, state } => {
                 let Some(since) = self.requests.get_mut(&**name) else { return };

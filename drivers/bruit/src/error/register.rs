@@ -4,7 +4,8 @@ use std::error::Error;
 use std::fmt;
 
 use bruit_core::Node;
-use bruit_core::registers::{RegisterError as RegisterErrorKind, RegisterResponse};
+use bruit_core::registers::{RegisterError as RegisterErrorKind, RegisterResponse, RequestId};
+use bruit_core::text::quoted;
 
 use crate::base::oneshot::Call;
 use crate::base::text::harmless;
@@ -17,15 +18,32 @@ use crate::base::text::harmless;
 pub struct RegisterError {
     kind: RegisterErrorKind,
     message: String,
+    failed_key: Option<Box<str>>,
 }
 
 impl RegisterError {
     pub(crate) const fn new(kind: RegisterErrorKind, message: String) -> Self {
-        Self { kind, message }
+        Self { kind, message, failed_key: None }
     }
 
     pub(crate) fn with_member_names(kind: RegisterErrorKind, node: &Node) -> Self {
-        Self { message: harmless(&node.explain_register_error(&kind)), kind }
+        let message = harmless(&node.explain_register_error(&kind));
+        Self::new(kind, message)
+    }
+
+    /// Creates the error of a request that the node has just finished.
+    pub(crate) fn of_request(kind: RegisterErrorKind, id: RequestId, node: &Node) -> Self {
+        let is_conflict = matches!(kind, RegisterErrorKind::Conflict { .. });
+        let error = Self::with_member_names(kind, node);
+        let Some(key) = is_conflict.then(|| node.registers().failed_key(id)).flatten() else { return error };
+        Self { message: format!("{error} (key {})", quoted(key)), failed_key: Some(key.into()), ..error }
+    }
+
+    /// Returns the key whose condition has failed in a `write` of several registers. If several have, it is the
+    /// lowest one.
+    #[must_use]
+    pub fn failed_key(&self) -> Option<&str> {
+        self.failed_key.as_deref()
     }
 
     /// Returns the reason why the request failed.
@@ -37,7 +55,8 @@ impl RegisterError {
 
 impl From<RegisterErrorKind> for RegisterError {
     fn from(kind: RegisterErrorKind) -> Self {
-        Self { message: kind.to_string(), kind }
+        let message = kind.to_string();
+        Self::new(kind, message)
     }
 }
 

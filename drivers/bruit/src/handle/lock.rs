@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bruit_core::Rejected;
+use bruit_core::locks::LockState;
 
 use crate::base::waiters::Topic;
 use crate::driver::Driver;
@@ -149,9 +150,35 @@ impl<W: WakeUp> LockUse<W> {
         driver.needs_lock_request(&self.name, self.user)
     }
 
+    /// Returns how long an attempt without a queue waits for the leader's decision.
+    pub(crate) fn attempt_timeout(&self) -> Duration {
+        self.shared.lock().node().config().election.lease
+    }
+
+    /// Returns whether the lock is held, by this user or by anybody else.
+    pub(crate) fn has_holder(&self, driver: &Driver) -> bool {
+        match driver.node().locks().state(&self.name) {
+            Some(LockState::Waiting { holder }) => holder.is_some_and(|holder| holder != driver.node().id()),
+            Some(LockState::Held { .. }) => true,
+            // A local user that has lost the lock keeps it reserved while it stops its work.
+            _ => driver.lock_state(&self.name, self.user).is_none() && !self.needs_request(driver),
+        }
+    }
+
+    /// Returns whether an attempt has acquired the lock.
+    ///
+    /// # Errors
+    /// Nothing shows whether the lock is free.
+    pub(crate) fn attempt_result(&self) -> Result<bool, AcquireError> {
+        let driver = self.shared.lock();
+        let decided = self.has_holder(&driver).then(|| self.token_in(&driver).is_some());
+        drop(driver);
+        decided.ok_or_else(|| self.failure())
+    }
+
     /// Returns the state of the request, or `None` if another local user is ahead or the lock is lost.
     #[must_use]
-    pub(crate) fn state(&self) -> Option<bruit_core::locks::LockState> {
+    pub(crate) fn state(&self) -> Option<LockState> {
         self.shared.lock().lock_state(&self.name, self.user)
     }
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use bruit_core::registers::{Fence, RegisterError as ErrorKind, RegisterRequest, RegisterState};
 use bruit_core::text::quoted;
 
-use crate::driver::Terms;
+use crate::base::waiters::Topic;
+use crate::driver::{Driver, Terms, WatchItem};
 use crate::error::register::{RegisterCall, RegisterError, RegisterResult};
 use crate::handle::shared::{Shared, WakeUp};
 use crate::handle::update::Update;
@@ -91,6 +92,12 @@ impl<W: WakeUp> RegisterClient<W> {
         Ok(Update::new(&self.shared, key, terms))
     }
 
+    pub(crate) fn watch(&self, prefix: String) -> (WatchUse<W>, WatchCursor) {
+        let seen = self.shared.change(|driver, out| driver.begin_register_watch(&prefix, out));
+        let cursor = WatchCursor { prefix: prefix.clone(), seen, last: None };
+        (WatchUse { shared: Arc::clone(&self.shared), prefix }, cursor)
+    }
+
     /// Starts a read that tests whether the registers serve. Returns `None` if they are not in use, because
     /// the read would create them.
     #[must_use]
@@ -113,5 +120,50 @@ impl<W: WakeUp> RegisterClient<W> {
             _ if driver.is_stopped() => RegisterState::NoLeader,
             _ => driver.stalled_register_state(),
         }
+    }
+}
+
+/// One reader's share in a watch. Dropping the last one ends the watch.
+#[derive(Debug)]
+pub(crate) struct WatchUse<W: WakeUp> {
+    pub(crate) shared: Arc<Shared<W>>,
+    prefix: String,
+}
+
+impl<W: WakeUp> WatchUse<W> {
+    pub(crate) fn topic(&self) -> Topic {
+        Topic::Registers(self.prefix.clone())
+    }
+}
+
+impl<W: WakeUp> Drop for WatchUse<W> {
+    fn drop(&mut self) {
+        self.shared.change(|driver, out| driver.end_register_watch(&self.prefix, out));
+    }
+}
+
+/// What one reader has seen of a watch.
+#[derive(Debug)]
+pub(crate) struct WatchCursor {
+    prefix: String,
+    seen: u64,
+    last: Option<Arc<WatchItem>>,
+}
+
+impl WatchCursor {
+    pub(crate) fn is_behind(&self, driver: &Driver) -> bool {
+        driver.register_watch_item(&self.prefix, self.seen).is_some()
+    }
+
+    /// Returns the next item. One that the node has repeated for a new reader is skipped.
+    pub(crate) fn next(&mut self, driver: &Driver) -> Option<Arc<WatchItem>> {
+        let (serial, item) = driver.register_watch_item(&self.prefix, self.seen)?;
+        self.seen = serial;
+
+        let is_repeated = match (self.last.as_deref(), &**item) {
+            (Some(Ok(last)), Ok(rows)) => last == rows,
+            (last, item) => last.is_some_and(Result::is_err) && item.is_err(),
+        };
+        (!is_repeated).then(|| Arc::clone(self.last.insert(Arc::clone(item))))
     }
 }

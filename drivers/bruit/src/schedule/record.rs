@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bruit_core::limits::REGISTER_BYTES_MAX;
+use bruit_core::limits::SHORT_REGISTER_BYTES;
 use crc::{CRC_16_IBM_SDLC, Crc};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -184,7 +184,7 @@ impl Record {
 
         loop {
             let bytes = serde_json::to_vec(&self).expect("a record has only string keys");
-            let fits = key.len() + bytes.len() <= REGISTER_BYTES_MAX;
+            let fits = key.len() + bytes.len() <= SHORT_REGISTER_BYTES;
 
             // JSON escapes make the length hard to predict, so remove one character at a time.
             let expendable = if self.error.is_empty() { &mut self.member } else { &mut self.error };

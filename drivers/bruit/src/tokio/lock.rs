@@ -34,6 +34,13 @@ impl Lock {
         if self.wait(within).await.is_some() { Ok(self) } else { Err(self.inner.failure()) }
     }
 
+    pub(crate) async fn attempted(self) -> Result<Option<Self>, AcquireError> {
+        let topic = crate::base::waiters::Topic::Lock(self.name().to_owned());
+        let has_holder = |driver: &Driver| self.inner.has_holder(driver);
+        wait(self.inner.shared(), topic, self.inner.attempt_timeout(), has_holder).await;
+        Ok(self.inner.attempt_result()?.then_some(self))
+    }
+
     /// Returns the time to live (TTL): the lock is lost if no leader has renewed it for this long.
     #[must_use]
     pub const fn ttl(&self) -> Duration {

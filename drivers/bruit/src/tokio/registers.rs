@@ -1,25 +1,31 @@
 //! The async handle to the registers.
 
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bruit_core::registers::{
     Fence, Register, RegisterError as RegisterErrorKind, RegisterRequest, RegisterResponse, RegisterState,
 };
 use bruit_core::{Expect, Version};
+use futures_core::Stream;
 use tokio::task::coop::cooperative;
 
 use crate::base::oneshot::Call;
+use crate::base::waiters::Waiter;
 use crate::error::register::{RegisterCall, RegisterError};
-use crate::handle::registers::RegisterClient;
-use crate::tokio::wake::TaskWakeUp;
+use crate::handle::registers::{RegisterClient, WatchCursor, WatchUse};
+use crate::tokio::wake::{TaskWakeUp, poll};
 
 /// A handle to the registers: linearizable, durable keys that a lock can fence. It is returned by
 /// [`Bruit::registers`](super::Bruit::registers), [`Lock::registers`](super::Lock::registers) and
 /// [`Shard::registers`](super::Shard::registers).
 ///
-/// Use registers for checkpoints, counters and pointers. They hold 4 MiB in total, and 960 bytes for each key
-/// with its value. Every request needs the leader and a majority of the [voters](super::Builder::voters), and
+/// Use registers for configuration, checkpoints and counters. They hold 4 MiB in total, and up to 64 KiB for each
+/// value. Every request needs the leader and a majority of the [voters](super::Builder::voters), and
 /// until the first write, each request needs all voters. Voters should have a
 /// [state directory](super::Builder::state_dir).
 ///
@@ -54,6 +60,37 @@ impl Registers {
     }
 
     register_methods!(async await);
+}
+
+/// A watch of the registers with a prefix, returned by [`Registers::watch`]. It ends when the node stops.
+///
+/// Each item is an atomic snapshot, or an error if the last snapshot may be stale.
+#[derive(Debug)]
+pub struct RegisterWatch {
+    watch: WatchUse<TaskWakeUp>,
+    cursor: WatchCursor,
+    waiter: Waiter,
+}
+
+impl RegisterWatch {
+    fn new((watch, cursor): (WatchUse<TaskWakeUp>, WatchCursor)) -> Self {
+        Self { waiter: watch.shared.waiter(watch.topic()), watch, cursor }
+    }
+
+    /// Waits for the next item. Returns `None` once the node has stopped. This method is cancel safe.
+    pub async fn next(&mut self) -> Option<Result<BTreeMap<String, Register>, RegisterError>> {
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+}
+
+impl Stream for RegisterWatch {
+    type Item = Result<BTreeMap<String, Register>, RegisterError>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let Self { watch, cursor, waiter } = self.get_mut();
+        poll(&watch.shared, waiter, cx, |driver| cursor.next(driver))
+            .map(|item| item.map(Arc::unwrap_or_clone))
+    }
 }
 
 async fn wait<T>(call: Call<T, RegisterError>) -> Result<T, RegisterError> {

@@ -10,6 +10,7 @@ use bruit_core::{Command, NodeId, Rejected};
 
 use crate::base::waiters::Topic;
 use crate::driver::Driver;
+use crate::driver::{HOLDER_ATTEMPTS, HOLDER_TIMEOUT, LockHolder};
 use crate::error::AcquireError;
 use crate::handle::methods::{GOODBYE_WITHIN, LEAVE_SLACK, LeftPermanently, PING_TIMEOUT, has_given_up_vote};
 use crate::handle::registers::RegisterClient;
@@ -355,6 +356,35 @@ impl Bruit {
         within: Duration,
     ) -> Result<Lock, AcquireError> {
         self.lock_for(name, ttl)?.acquired(within)
+    }
+
+    /// Acquires a lock like [`acquire`](Self::acquire) if it is free, and returns `None` if it has a holder.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`TimedOut`](AcquireError::TimedOut) if no leader decides within one lease, for example during a
+    /// failover. Also fails for the same reasons as [`lock`](Self::lock).
+    #[doc(alias = "try_lock")]
+    pub fn try_acquire(&self, name: impl Into<String>) -> Result<Option<Lock>, AcquireError> {
+        self.lock(name)?.attempted()
+    }
+
+    /// Asks the leader for the holder of a lock, without queueing for it.
+    ///
+    /// The result can be outdated at once, and a new leader learns of a holder only at its next renewal. Use it to
+    /// route or to monitor, and never for mutual exclusion.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`TimedOut`](AcquireError::TimedOut) if no leader responds within five seconds. Also fails if the
+    /// cluster has no leases, or the node has stopped.
+    pub fn holder(&self, name: &str) -> Result<Option<LockHolder>, AcquireError> {
+        for _ in 0..HOLDER_ATTEMPTS {
+            let call = self.shared.change(|driver, out| driver.ask_for_holder(name, out));
+            let Some(result) = call.wait_timeout(HOLDER_TIMEOUT) else { continue };
+            return Ok(result?);
+        }
+        Err(AcquireError::TimedOut)
     }
 
     leader_methods!(@locks);

@@ -1,7 +1,8 @@
 //! The blocking handle to the registers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bruit_core::registers::{
     Fence, Register, RegisterError as RegisterErrorKind, RegisterRequest, RegisterResponse, RegisterState,
@@ -10,15 +11,15 @@ use bruit_core::{Expect, Version};
 
 use crate::base::oneshot::Call;
 use crate::error::register::{RegisterCall, RegisterError};
-use crate::handle::registers::RegisterClient;
-use crate::udp::wake::ThreadWakeUp;
+use crate::handle::registers::{RegisterClient, WatchCursor, WatchUse};
+use crate::udp::wake::{self, ThreadWakeUp};
 
 /// A handle to the registers: linearizable, durable keys that a lock can fence. It is returned by
 /// [`Bruit::registers`](super::Bruit::registers), [`Lock::registers`](super::Lock::registers) and
 /// [`Shard::registers`](super::Shard::registers).
 ///
-/// Use registers for checkpoints, counters and pointers. They hold 4 MiB in total, and 960 bytes for each key
-/// with its value. Every request needs the leader and a majority of the [voters](super::Builder::voters), and
+/// Use registers for configuration, checkpoints and counters. They hold 4 MiB in total, and up to 64 KiB for each
+/// value. Every request needs the leader and a majority of the [voters](super::Builder::voters), and
 /// until the first write, each request needs all voters. Voters should have a
 /// [state directory](super::Builder::state_dir).
 ///
@@ -57,6 +58,48 @@ impl Registers {
     #[doc(hidden)]
     pub fn start(&self, request: RegisterRequest) -> RegisterCall {
         self.client.start(request)
+    }
+}
+
+/// A watch of the registers with a prefix, returned by [`Registers::watch`]. It ends when the node stops.
+///
+/// Each item is an atomic snapshot, or an error if the last snapshot may be stale.
+#[derive(Debug)]
+pub struct RegisterWatch {
+    watch: WatchUse<ThreadWakeUp>,
+    cursor: WatchCursor,
+}
+
+impl RegisterWatch {
+    fn new((watch, cursor): (WatchUse<ThreadWakeUp>, WatchCursor)) -> Self {
+        Self { watch, cursor }
+    }
+
+    /// Waits up to `within` for the next item. Returns `None` on timeout, and once the node has stopped.
+    pub fn next_within(
+        &mut self,
+        within: Duration,
+    ) -> Option<Result<BTreeMap<String, Register>, RegisterError>> {
+        let started = Instant::now();
+        loop {
+            let remaining = within.saturating_sub(started.elapsed());
+            let driver = wake::wait(&self.watch.shared, self.watch.topic(), remaining, |driver| {
+                self.cursor.is_behind(driver)
+            });
+            let item = self.cursor.next(&driver);
+            if item.is_some() || driver.has_ended() || started.elapsed() >= within {
+                drop(driver);
+                return item.map(Arc::unwrap_or_clone);
+            }
+        }
+    }
+}
+
+impl Iterator for RegisterWatch {
+    type Item = Result<BTreeMap<String, Register>, RegisterError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.next_within(Duration::MAX)
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bruit_core::registers::{RegisterOp, RegisterRequest, RequestId};
+use bruit_core::registers::{RegisterRequest, RequestId};
 use bruit_core::{Answer, Command, Notice, Slot};
 
 use super::data_loss::{DataLoss, forks_table};
@@ -62,14 +62,13 @@ fn is_archived(node: Index, value: &[u8], cx: &CheckContext<'_>) -> bool {
 }
 
 impl KeptCopies {
-    fn on_accepted(&mut self, node: Index, id: RequestId, request: RegisterRequest) {
-        let RegisterRequest { key, op, .. } = request;
-        let value = match op {
-            RegisterOp::Put(value) => value,
-            RegisterOp::Delete => Vec::new(),
-            _ => return,
-        };
+    fn on_accepted(&mut self, node: Index, id: RequestId, request: &RegisterRequest) {
+        for (key, value, _) in request.changes() {
+            self.on_write(node, id, key.to_owned(), value.unwrap_or_default().to_vec());
+        }
+    }
 
+    fn on_write(&mut self, node: Index, id: RequestId, key: String, value: Vec<u8>) {
         // A short value, or one that another key has too, could be on a disk that never had this write.
         let is_recognisable = value.len() >= HEADER_BYTES && self.written_values.insert(hash_bytes(&value));
         self.writes.retain(|other, write| *other != key && write.value != value);
@@ -138,7 +137,7 @@ impl Check<CheckContext<'_>> for KeptCopies {
                 (
                     Some(Command::Register(request) | Command::RegisterWithin { request, .. }),
                     Ok(Answer::Requested(id)),
-                ) => self.on_accepted(node, *id, request),
+                ) => self.on_accepted(node, *id, &request),
                 // An application's own request is not in the trace, and may overwrite any key.
                 (None, Ok(Answer::Requested(_))) => self.has_stopped = true,
                 _ => {}

@@ -4,13 +4,13 @@
 //! latest write in a state. Each request takes the earliest position that explains its result and is not
 //! before the position of any request that had completed when it began.
 //!
-//! A put without a result gets its version from a read that returns its value. A delete without a result
+//! A put without a result gets its version from a read that returns its value, and so do the other keys of its write. A delete without a result
 //! never reveals its version, so it explains the absence of any value that it may have followed.
 
 use core::ops::Bound::{Excluded, Unbounded};
 use std::collections::{BTreeMap, BTreeSet};
 
-use bruit_core::registers::{Fence, RegisterError, RegisterOp, RegisterResponse};
+use bruit_core::registers::{Fence, RegisterError, RegisterOp, RegisterRequest, RegisterResponse};
 use bruit_core::{Expect, Version};
 
 use super::operation::{Completion, EventNumber, Operation};
@@ -20,6 +20,11 @@ const START: Version = Version { epoch: 0, number: 0 };
 
 /// The index of a request that cannot be linearized, and the reason.
 pub(super) type Anomaly = (usize, String);
+
+/// Returns the value that a request leaves in each of its keys.
+fn final_values(request: &RegisterRequest) -> BTreeMap<&str, Option<&[u8]>> {
+    request.changes().map(|(key, value, _)| (key, value)).collect()
+}
 
 /// A write that is known to have taken effect.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +39,8 @@ struct KeyHistory {
     writes: BTreeMap<Version, KnownWrite>,
     /// The puts and deletes that may have taken effect, but have no result in this history.
     uncertain: Vec<usize>,
+    /// Those of them that delete the key.
+    uncertain_deletes: Vec<usize>,
 }
 
 /// What had completed when a request began.
@@ -82,25 +89,32 @@ impl<'a> History<'a> {
         let mut used_versions = BTreeSet::new();
 
         for (index, operation) in self.operations.iter().enumerate() {
-            let is_put = matches!(operation.request.op, RegisterOp::Put(_));
-            if !is_put && operation.request.op != RegisterOp::Delete {
-                continue;
+            for (key, value) in final_values(&operation.request) {
+                let history = self.keys.entry(key).or_default();
+                if !self.results.contains_key(&index) && operation.may_have_written() {
+                    history.uncertain.push(index);
+                    history.uncertain_deletes.extend(value.is_none().then_some(index));
+                }
             }
 
-            let key = self.keys.entry(&operation.request.key).or_default();
-            match self.results.get(&index).map(|completion| &completion.result) {
-                Some(Ok(RegisterResponse::Written(version))) => {
-                    if !used_versions.insert(*version) {
-                        return Err((index, format!("another write has version {version} too")));
-                    }
-                    key.writes.insert(*version, KnownWrite { author: Some(index), is_put });
-                    self.versions.insert(index, *version);
+            let result = self.results.get(&index).map(|completion| &completion.result);
+            if let Some(Ok(RegisterResponse::Written(version))) = result {
+                if !used_versions.insert(*version) {
+                    return Err((index, format!("another write has version {version} too")));
                 }
-                None if operation.may_have_written() => key.uncertain.push(index),
-                _ => {}
+                self.record_write(index, *version);
             }
         }
         Ok(())
+    }
+
+    /// Gives all keys of a write its version. Returns the version that the write had before, if any.
+    fn record_write(&mut self, author: usize, version: Version) -> Option<Version> {
+        for (key, value) in final_values(&self.operations[author].request) {
+            let write = KnownWrite { author: Some(author), is_put: value.is_some() };
+            self.keys.entry(key).or_default().writes.insert(version, write);
+        }
+        self.versions.insert(author, version)
     }
 
     /// Finds the put behind each version that a result mentions.
@@ -111,18 +125,24 @@ impl<'a> History<'a> {
                 self.reveal(key, version, value, completion.event).map_err(|reason| (index, reason))
             };
 
-            match (&completion.result, &request.expect) {
-                (Ok(RegisterResponse::Value(Some(register))), _) => {
+            match &completion.result {
+                Ok(RegisterResponse::Value(Some(register))) => {
                     reveal(&request.key, register.version, Some(&register.value))?;
                 }
-                (Ok(RegisterResponse::List(rows)), _) => {
+                Ok(RegisterResponse::List(rows)) => {
                     for (key, register) in rows {
                         reveal(key, register.version, Some(&register.value))?;
                     }
                 }
-                (Err(RegisterError::Conflict { version: Some(version) }), _)
-                | (Ok(RegisterResponse::Written(_)), Expect::Version(version)) => {
-                    reveal(&request.key, *version, None)?;
+                Err(RegisterError::Conflict { version: Some(version) }) => {
+                    reveal(&request.key, *version, None)?
+                }
+                Ok(RegisterResponse::Written(_)) => {
+                    for (key, _, expect) in request.changes() {
+                        if let Expect::Version(version) = expect {
+                            reveal(key, version, None)?;
+                        }
+                    }
                 }
                 _ => {}
             }
@@ -145,8 +165,8 @@ impl<'a> History<'a> {
         };
         authors.retain(|index| {
             let Operation { request, invoked, .. } = &self.operations[*index];
-            *invoked < seen
-                && matches!(&request.op, RegisterOp::Put(put) if value.is_none_or(|value| value == put))
+            let put = final_values(request).remove(key).flatten();
+            *invoked < seen && put.is_some_and(|put| value.is_none_or(|value| value == put))
         });
 
         let author = match authors[..] {
@@ -156,7 +176,7 @@ impl<'a> History<'a> {
         };
         history.writes.insert(version, KnownWrite { author, is_put: true });
 
-        match author.and_then(|author| self.versions.insert(author, version)) {
+        match author.and_then(|author| self.record_write(author, version)) {
             Some(other) if other != version => {
                 Err(format!("a put of {key} ran twice, at {other} and {version}"))
             }
@@ -234,19 +254,29 @@ impl<'a> History<'a> {
             Some(version) if *version <= earliest => {
                 Err(format!("it has version {version}, but must follow the write at {earliest}"))
             }
-            Some(version) => self.check_condition(operation, *version).map(|()| *version),
+            Some(version) => {
+                for (key, _, expect) in operation.request.changes() {
+                    self.check_condition(&self.keys[key], expect, *version, operation.settled)?;
+                }
+                Ok(*version)
+            }
             None => self.place_read(operation, self.results[&index], earliest),
         }
     }
 
     /// Checks that the precondition of a write held just before its version.
-    fn check_condition(&self, operation: &Operation, version: Version) -> Result<(), String> {
-        let key = &self.keys[operation.request.key.as_str()];
+    fn check_condition(
+        &self,
+        key: &KeyHistory,
+        expect: Expect,
+        version: Version,
+        settled: EventNumber,
+    ) -> Result<(), String> {
         let Some((previous, write)) = key.writes.range(..version).next_back() else { return Ok(()) };
 
-        let holds = match operation.request.expect {
+        let holds = match expect {
             Expect::Anything => true,
-            Expect::Nothing => self.may_be_absent(key, *write, operation.settled),
+            Expect::Nothing => self.may_be_absent(key, *write, settled),
             Expect::Version(expected) => *previous <= expected && expected < version,
         };
         if holds { Ok(()) } else { Err(format!("its condition did not hold after the write at {previous}")) }
@@ -271,7 +301,20 @@ impl<'a> History<'a> {
                 if !rows.is_sorted_by(|a, b| a.0 < b.0) || rows.iter().any(|(row, _)| !row.starts_with(key)) {
                     return Err("its keys are out of order, or lack the prefix".into());
                 }
-                let with_prefix = self.keys.range(key..).take_while(|(other, _)| other.starts_with(key));
+                let limit =
+                    if let RegisterOp::ListFirst(count) = request.op { count as usize } else { usize::MAX };
+                if rows.len() > limit {
+                    return Err("it exceeds its limit".into());
+                }
+
+                // A full list says nothing about the keys after its last row.
+                let is_covered = |other: &str| {
+                    rows.len() < limit || rows.last().is_some_and(|(last, _)| other <= last.as_str())
+                };
+                let with_prefix = self
+                    .keys
+                    .range(key..)
+                    .take_while(|(other, _)| other.starts_with(key) && is_covered(other));
                 seen.extend(with_prefix.map(|(other, _)| (*other, None)));
                 seen.extend(rows.iter().map(|(row, register)| (row.as_str(), Some(register.version))));
             }
@@ -330,12 +373,9 @@ impl<'a> History<'a> {
 
     /// Returns whether a key whose latest known write is `write` may have had no value before an event.
     fn may_be_absent(&self, key: &KeyHistory, write: KnownWrite, before: EventNumber) -> bool {
-        let may_have_deleted = |other: &Operation| {
-            other.request.op == RegisterOp::Delete
-                && other.invoked < before
-                && self.invoked(write) < other.settled
-        };
-        !write.is_put || key.uncertain.iter().any(|index| may_have_deleted(&self.operations[*index]))
+        let may_have_deleted =
+            |other: &Operation| other.invoked < before && self.invoked(write) < other.settled;
+        !write.is_put || key.uncertain_deletes.iter().any(|index| may_have_deleted(&self.operations[*index]))
     }
 
     /// Returns whether the token `by` may refuse a fence. An evicted fence also refuses other locks (rule

@@ -1,11 +1,12 @@
 //! CR1: the registers are linearizable, fences exclude earlier holders, and a later result settles an unknown
 //! outcome (rules I5 and I8 to I10). This module records the requests, and divides them into histories.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::limits::FENCES_MAX;
-use bruit_core::registers::{RegisterError, RegisterOp, RegisterRequest, RequestId};
-use bruit_core::{Answer, Command, Node, Notice};
+use bruit_core::registers::{RegisterError, RegisterOp, RegisterRequest, RegisterResponse, RequestId};
+use bruit_core::{Answer, Command, Expect, Node, Notice};
 
 use super::data_loss::{DataLoss, forks_table};
 use super::history::{Anomaly, History};
@@ -26,6 +27,10 @@ pub(crate) struct Linearizable {
     event: EventNumber,
     /// The register command whose answer comes next.
     submitted: Option<Command>,
+    /// Whether the next answer is that of a command in the trace.
+    has_command: bool,
+    /// For each watch, the list that stands for its next snapshot.
+    watches: BTreeMap<(Index, String), usize>,
     operations: Vec<Operation>,
     pending: BTreeMap<(Index, RequestId), usize>,
     /// For each process and boot, the requests with an unknown outcome that no later result has settled.
@@ -49,15 +54,35 @@ struct Interruption {
 
 impl Linearizable {
     fn on_accepted(&mut self, node: Index, id: RequestId, request: RegisterRequest, cx: &CheckContext<'_>) {
-        self.has_tiny_limits |= cx.tiny_limits(node).is_some();
         self.pending.insert((node, id), self.operations.len());
+        self.record(node, request, cx);
+    }
 
-        // A timed write may be repeated after its result, and holds up only the requests that concern its key.
+    /// A snapshot of a watch is the result of a list that begins after the previous snapshot.
+    fn await_snapshot(&mut self, node: Index, prefix: &str, cx: &CheckContext<'_>) {
+        if let Entry::Vacant(watch) = self.watches.entry((node, prefix.to_owned())) {
+            watch.insert(self.operations.len());
+            self.event += 1;
+            self.record(node, RegisterRequest::list(prefix), cx);
+        }
+    }
+
+    fn record(&mut self, node: Index, request: RegisterRequest, cx: &CheckContext<'_>) {
+        assert!(
+            request.is_write() || request.is_list() || request.op == RegisterOp::Get,
+            "CR1 knows the operation of {request:?}"
+        );
+        self.has_tiny_limits |= cx.tiny_limits(node).is_some();
+
+        // A timed write may be repeated after its result, and holds up only the requests that concern its keys.
+        let concerns = |key: &str| match &request.op {
+            RegisterOp::Write(writes) => writes.iter().any(|write| write.key == key),
+            _ => key == request.key || request.is_list() && key.starts_with(&request.key),
+        };
         let must_follow = |unknown: &usize| {
-            let key = &self.operations[*unknown].request.key;
-            let concerns_key =
-                *key == request.key || request.op == RegisterOp::List && key.starts_with(&request.key);
-            concerns_key || self.timed.binary_search(unknown).is_err()
+            let unknown_request = &self.operations[*unknown].request;
+            unknown_request.changes().any(|(key, ..)| concerns(key))
+                || self.timed.binary_search(unknown).is_err()
         };
         let boot = cx.node(node).map_or(0, Node::boot);
         let unsettled = self.unsettled.get(&(node, boot)).into_iter().flatten();
@@ -76,6 +101,18 @@ impl Linearizable {
 
     fn on_result(&mut self, node: Index, id: RequestId, result: &RegisterResult, cx: &CheckContext<'_>) {
         let Some(index) = self.pending.remove(&(node, id)) else { return };
+        if let Err(RegisterError::Conflict { version }) = result {
+            let failed_key = cx.node(node).and_then(|node| node.registers().failed_key(id));
+            narrow_to_conflict(
+                &mut self.operations[index].request,
+                failed_key,
+                version.map_or(Expect::Nothing, Expect::Version),
+            );
+        }
+        self.complete(node, index, result, cx);
+    }
+
+    fn complete(&mut self, node: Index, index: usize, result: &RegisterResult, cx: &CheckContext<'_>) {
         let operation = &mut self.operations[index];
         let origin = generation_of(node, cx).origin();
         operation.completion =
@@ -96,6 +133,12 @@ impl Linearizable {
         for unknown in unsettled.extract_if(.., |unknown| follows.contains(unknown)) {
             self.operations[unknown].settled = self.event;
         }
+    }
+
+    /// Two processes of one voter can attend two different quorums, and so can a spoofer.
+    fn interrupt_if_forged(&mut self, cx: &CheckContext<'_>) {
+        let forgery = Exemption::ForgedRegisterMessage.when(cx.world.forgeries.has_register_message);
+        self.interrupt(cx.duplicate_voter().or(forgery));
     }
 
     fn interrupt(&mut self, exemption: Option<Exemption>) {
@@ -158,6 +201,18 @@ impl Linearizable {
     }
 }
 
+/// Replaces a write of several registers, which has changed nothing, with a delete that has its failed condition.
+fn narrow_to_conflict(request: &mut RegisterRequest, failed_key: Option<&str>, actual: Expect) {
+    let RegisterOp::Write(writes) = &request.op else { return };
+    let candidates = writes.iter().filter(|write| failed_key.is_none_or(|key| key == write.key));
+    let failed = candidates.max_by_key(|write| ![Expect::Anything, actual].contains(&write.expect));
+    let failed = failed.expect("a conflict names a key of its write");
+
+    let fence = request.fence;
+    *request = RegisterRequest::delete(&failed.key).expect(failed.expect);
+    request.fence = fence;
+}
+
 impl Check<CheckContext<'_>> for Linearizable {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         if self.has_stopped_recording {
@@ -169,34 +224,51 @@ impl Check<CheckContext<'_>> for Linearizable {
         self.interrupt(exemption);
 
         match *event {
-            Happening::Command {
-                command:
-                    command @ (Command::Register(_)
-                    | Command::RegisterWithin { .. }
-                    | Command::RecoverRegisters(_)),
-                ..
-            } => {
-                self.submitted = Some(command.clone());
+            Happening::Command { command, .. } => {
+                let is_known = matches!(
+                    command,
+                    Command::Register(_)
+                        | Command::RegisterWithin { .. }
+                        | Command::RecoverRegisters(_)
+                        | Command::WatchRegisters(_)
+                );
+                self.submitted = is_known.then(|| command.clone());
+                self.has_command = true;
             }
-            Happening::Answered { node, answer } => match (self.submitted.take(), answer) {
-                (Some(Command::Register(request)), Ok(Answer::Requested(id))) => {
-                    self.on_accepted(node, *id, request, cx);
+            Happening::Answered { node, answer } => {
+                let has_command = core::mem::take(&mut self.has_command);
+                match (self.submitted.take(), answer) {
+                    (Some(Command::Register(request)), Ok(Answer::Requested(id))) => {
+                        self.on_accepted(node, *id, request, cx);
+                    }
+                    (Some(Command::RegisterWithin { request, .. }), Ok(Answer::Requested(id))) => {
+                        self.timed.push(self.operations.len());
+                        self.on_accepted(node, *id, request, cx);
+                    }
+                    (Some(Command::WatchRegisters(prefix)), Ok(_)) => self.await_snapshot(node, &prefix, cx),
+                    // The trace does not contain the requests that an application submits itself.
+                    (None, Ok(Answer::Requested(_))) => {
+                        assert!(!has_command, "CR1 knows every command that starts a register request");
+                        self.has_stopped_recording = true;
+                    }
+                    _ => {}
                 }
-                (Some(Command::RegisterWithin { request, .. }), Ok(Answer::Requested(id))) => {
-                    self.timed.push(self.operations.len());
-                    self.on_accepted(node, *id, request, cx);
+            }
+            Happening::Notice { node, notice: Notice::RegistersChanged { prefix, result: Ok(rows) } } => {
+                self.interrupt_if_forged(cx);
+                if let Some(index) = self.watches.remove(&(node, prefix.clone())) {
+                    self.complete(node, index, &Ok(RegisterResponse::List(rows.clone())), cx);
                 }
-                // The trace does not contain the requests that an application submits itself.
-                (None, Ok(Answer::Requested(_))) => self.has_stopped_recording = true,
-                _ => {}
-            },
+                self.await_snapshot(node, prefix, cx);
+            }
             Happening::Notice { node, notice: Notice::Register { id, result } } => {
-                // Two processes of one voter can attend two different quorums, and so can a spoofer.
-                let forgery = Exemption::ForgedRegisterMessage.when(cx.world.forgeries.has_register_message);
-                self.interrupt(cx.duplicate_voter().or(forgery));
+                self.interrupt_if_forged(cx);
                 self.on_result(node, *id, result, cx);
             }
-            Happening::Crashed { node } => self.pending.retain(|(requester, _), _| *requester != node),
+            Happening::Crashed { node } => {
+                self.pending.retain(|(requester, _), _| *requester != node);
+                self.watches.retain(|(watcher, _), _| *watcher != node);
+            }
             _ => {}
         }
         Ok(())
@@ -218,8 +290,8 @@ impl Check<CheckContext<'_>> for Linearizable {
 
 #[cfg(test)]
 mod tests {
-    use bruit_core::Expect;
-    use bruit_core::registers::{Fence, Recovery, RegisterResponse, RegisterState};
+    use bruit_core::Write;
+    use bruit_core::registers::{Fence, Recovery, RegisterState};
 
     use super::*;
     use crate::checks::registers::tests::histories::{
@@ -328,6 +400,42 @@ mod tests {
         lists(listed(&[("k", "b", 2)])).assert_passes();
         lists(listed(&[("k", "a", 1), ("k2", "c", 3)])).assert_violation("misses the write of k at");
         lists(listed(&[("k2", "c", 3)])).assert_violation("misses the write of k at");
+    }
+
+    #[test]
+    fn half_of_a_write_is_detected() {
+        let lists = |result, rows| {
+            let mut history = history();
+            history.calls(0, RegisterRequest::write([Write::put("k2", "c"), Write::put("k", "b")]), result);
+            history.calls(1, RegisterRequest::list("k"), rows).ends();
+            history
+        };
+        for result in [written(2), UNKNOWN] {
+            lists(result.clone(), listed(&[("k", "b", 2), ("k2", "c", 2)])).assert_passes();
+            lists(result.clone(), listed(&[("k", "b", 2)])).assert_violation("misses the write of k2");
+            lists(result, listed(&[("k", "a", 1), ("k2", "c", 2)]))
+                .assert_violation("misses the write of k at");
+        }
+    }
+
+    #[test]
+    fn ignored_condition_of_a_later_key_is_detected() {
+        let write =
+            RegisterRequest::write([Write::put("j", "b"), Write::put("k", "b").expect(Expect::Nothing)]);
+        history().calls(0, write, written(2)).ends().assert_violation("did not hold");
+    }
+
+    #[test]
+    fn bounded_list_that_skips_a_row_is_detected() {
+        let lists = |rows| {
+            let mut history = history();
+            history.calls(0, RegisterRequest::put("k2", "c"), written(2));
+            history.calls(1, RegisterRequest::list_first("k", 1), rows).ends();
+            history
+        };
+        lists(listed(&[("k", "a", 1)])).assert_passes();
+        lists(listed(&[("k2", "c", 2)])).assert_violation("misses the write of k at");
+        lists(listed(&[("k", "a", 1), ("k2", "c", 2)])).assert_violation("exceeds its limit");
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! CR4: the registers send and store nothing before their first use, or while they are idle (rule I11).
 
-use bruit_core::{Answer, ElectionMode, Notice, Slot, Time};
+use std::collections::BTreeSet;
+
+use bruit_core::{Answer, Command, ElectionMode, Notice, Slot, Time};
 
 use super::progress::steady_for_registers;
 use super::results::request_timeout;
@@ -18,6 +20,8 @@ const SETTLE_TIMEOUTS: u32 = 3;
 pub(crate) struct RegisterSilence {
     /// The latest request, result or change of the leader. `None` until the first request.
     last_work: Option<Time>,
+    /// The watched prefixes of each process. A watch asks the leader even while nothing changes.
+    watches: BTreeSet<(Index, String)>,
 }
 
 impl RegisterSilence {
@@ -29,7 +33,7 @@ impl RegisterSilence {
         cx: &CheckContext<'_>,
     ) -> Result<(), Violation> {
         let settle_time = request_timeout(node, cx).max(cx.config.election.lease) * SETTLE_TIMEOUTS;
-        if self.last_work.is_some_and(|at| cx.at < at + settle_time) {
+        if !self.watches.is_empty() || self.last_work.is_some_and(|at| cx.at < at + settle_time) {
             return Ok(());
         }
 
@@ -53,6 +57,14 @@ impl Check<CheckContext<'_>> for RegisterSilence {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
         match *event {
             Happening::Answered { answer: Ok(Answer::Requested(_)), .. } => self.last_work = Some(cx.at),
+            Happening::Command { node, command: Command::WatchRegisters(prefix) } => {
+                self.watches.insert((node, prefix.clone()));
+            }
+            Happening::Command { node, command: Command::UnwatchRegisters(prefix) }
+                if self.watches.remove(&(node, prefix.clone())) =>
+            {
+                self.last_work = Some(cx.at);
+            }
             Happening::Notice { notice: Notice::Register { .. } | Notice::Leadership(_), .. } => {
                 self.last_work = self.last_work.and(Some(cx.at));
             }

@@ -57,6 +57,40 @@ impl Builder {
         let healing = self.plan.safety - Duration::from_millis(1);
         self.act(WARM_UP, Op::Every { period, until: healing, ops: ops[..1].to_vec() });
         self.act(healing, Op::Every { period, until, ops: ops.to_vec() });
+        self.large_requests_and_watches(&fences, until);
+    }
+
+    /// Adds writes of several keys, long values, bounded lists and watches to half of the plans with registers.
+    fn large_requests_and_watches(&mut self, fences: &[(Index, FenceSource)], until: Duration) {
+        self.random = Random::of(self.plan.seed, Purpose::Mixed, 40);
+        if !self.random.chance(500_000) {
+            return;
+        }
+
+        let mut ops = self.register_requests(20, fences);
+        for op in &mut ops {
+            let Op::Register { action, bytes, .. } = op else { continue };
+            if *action == RegisterAction::List {
+                *action = RegisterAction::ListFirst;
+            } else if *action == RegisterAction::Put && self.random.chance(700_000) {
+                *action = RegisterAction::Write;
+            }
+            if *bytes > 100 {
+                *bytes = self.number(900, 1_500) << self.number(0, 3);
+            }
+        }
+        self.act(WARM_UP, Op::Every { period: (until - WARM_UP) / REQUESTS_PER_STREAM, until, ops });
+
+        // A restarted member watches again. All watches end in time for the check of silence.
+        for prefix in ["r", "r1"] {
+            let node = self.node();
+            let watch = Op::Command { node, command: Command::WatchRegisters(prefix.to_owned()) };
+            self.act(
+                WARM_UP,
+                Op::Every { period: self.lease() * 3, until: until - self.lease(), ops: vec![watch] },
+            );
+            self.act(until, Op::Command { node, command: Command::UnwatchRegisters(prefix.to_owned()) });
+        }
     }
 
     /// Writes a key that no other request changes, so that its value must stay on the disks (check CR5).

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bruit_core::registers::{RegisterOp, RegisterRequest, RequestId};
+use bruit_core::registers::{RegisterRequest, RequestId};
 use bruit_core::{Answer, Command, Notice, Time};
 
 use crate::base::Index;
@@ -28,7 +28,7 @@ impl RegisterCall {
     }
 
     pub(super) fn may_be_write(&self) -> bool {
-        self.request.as_ref().is_none_or(|request| !matches!(request.op, RegisterOp::Get | RegisterOp::List))
+        self.request.as_ref().is_none_or(RegisterRequest::is_write)
     }
 }
 

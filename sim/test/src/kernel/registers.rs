@@ -1,7 +1,7 @@
 //! Simulates the applications that use registers, and the operator who recovers them.
 
-use bruit_core::registers::{Recovery, RegisterRequest, RegisterState};
-use bruit_core::{Command, Node, NodeId, Phase};
+use bruit_core::registers::{Recovery, RegisterOp, RegisterRequest, RegisterState};
+use bruit_core::{Command, Node, NodeId, Phase, Write};
 
 use super::check::Violation;
 use super::op::RegisterAction;
@@ -23,6 +23,12 @@ impl<P: Process> Sim<P> {
             RegisterAction::Put => RegisterRequest::put(key, self.generate_payload(node, bytes as usize)),
             RegisterAction::Delete => RegisterRequest::delete(key),
             RegisterAction::List => RegisterRequest::list(key),
+            RegisterAction::ListFirst => RegisterRequest::list_first(key, 2),
+            RegisterAction::Write => {
+                let mut shared = Write::delete(key.chars().take(1).collect::<String>());
+                shared.value = (!self.serial.is_multiple_of(3)).then(|| self.generate_payload(node, 0));
+                RegisterRequest::write([shared, Write::put(key, self.generate_payload(node, bytes as usize))])
+            }
         }
     }
 
@@ -35,11 +41,18 @@ impl<P: Process> Sim<P> {
     ) -> Result<(), Violation> {
         let clients = &mut self.engine.register_clients;
         request.fence = fence.and_then(|source| clients.latest_fence(node, source));
+        let (key, expect) = if let RegisterOp::Write(writes) = &mut request.op
+            && let Some(Write { key, expect, .. }) = writes.last_mut()
+        {
+            (key, expect)
+        } else {
+            (&mut request.key, &mut request.expect)
+        };
         if if_unchanged {
-            request.expect = clients.last_seen(node, &request.key);
+            *expect = clients.last_seen(node, key);
         }
 
-        clients.submitted_key = Some(request.key.clone());
+        clients.submitted_key = Some(key.clone());
         let result = self.command(node, Command::Register(request));
         self.engine.register_clients.submitted_key = None;
         result

@@ -53,6 +53,9 @@ pub(crate) fn notice(notice: &Notice<'_>) -> u64 {
                 mix(mix(hash, version), mix(hash_bytes(key.as_bytes()), hash_bytes(&register.value)))
             })
         }
+        Notice::RegistersChanged { result: Ok(rows), .. } => rows.iter().fold(55, |hash, (key, register)| {
+            mix(mix(hash, register.version.number), hash_bytes(key.as_bytes()))
+        }),
         Notice::RequestTaken(request) => mix(mix(53, request.id.number), hash_bytes(&request.payload)),
         Notice::RequestEnded { id, result: Ok(response) } => mix(mix(54, id.number), hash_bytes(response)),
         other => hash_bytes(format!("{other:?}").as_bytes()),

@@ -5,7 +5,7 @@ use core::fmt;
 use std::collections::BTreeSet;
 
 use bruit_core::election::Leadership;
-use bruit_core::registers::{RegisterError, RegisterOp, RegisterRequest, RegisterResponse, RegisterState};
+use bruit_core::registers::{RegisterError, RegisterRequest, RegisterResponse, RegisterState};
 use bruit_core::requests::RequestFailure;
 use bruit_core::{Answer, Command, Node, Notice, Phase, Rejected};
 use serde::{Deserialize, Serialize};
@@ -135,7 +135,7 @@ impl RareResults {
             Leadership::Vacant | Leadership::NoQuorum | _ => return None,
         };
 
-        let is_write = matches!(request.op, RegisterOp::Put(_) | RegisterOp::Delete);
+        let is_write = request.is_write();
         let (result, error) = match is_write.then(|| self.take(RareResult::LostWriteUnknown)).flatten() {
             Some(result) => (result, RegisterError::Unknown),
             None => (

@@ -2,17 +2,19 @@
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http::uri::PathAndQuery;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tonic::Request;
+use tonic::codegen::tokio_stream::{self, StreamExt as _};
 use tonic::transport::Channel;
 
 use crate::counter::{self, KEY};
 use crate::network::{local_address, remote_address};
 use crate::raw::Raw;
-use crate::{MEMBERS, Result, Writer};
+use crate::{MEMBERS, Result, Writer, loopback};
 
 /// A process that ends with this value.
 pub(crate) struct Member(Child);
@@ -65,6 +67,15 @@ impl Client {
         Ok(self.0.unary(request, PathAndQuery::from_static(path), Raw).await?.into_inner())
     }
 
+    pub(crate) async fn of_followers() -> Result<Vec<Self>> {
+        Self::of_leader().await?;
+        let mut clients = Vec::new();
+        for member in MEMBERS.into_iter().filter(|member| !leads(*member)) {
+            clients.push(Self::of(member).await?);
+        }
+        Ok(clients)
+    }
+
     pub(crate) async fn of_leader() -> Result<Self> {
         for member in MEMBERS.into_iter().cycle().take(100) {
             if leads(member) {
@@ -76,10 +87,36 @@ impl Client {
     }
 }
 
-/// Encodes a protobuf field of less than 16 KiB. Its length always takes two bytes, which is valid.
+/// Encodes a protobuf field of less than 2 MiB. Its length always takes three bytes, which is valid.
 fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
-    let [low, high] = [bytes.len() & 127 | 128, bytes.len() >> 7].map(|byte| byte as u8);
-    [&[number << 3 | 2, low, high], bytes].concat()
+    let len = bytes.len();
+    let [low, middle, high] = [len & 127 | 128, len >> 7 & 127 | 128, len >> 14].map(|byte| byte as u8);
+    [&[number << 3 | 2, low, middle, high], bytes].concat()
+}
+
+impl loopback::Store for Client {
+    async fn write(&mut self, keys: &[String], value: &[u8]) -> Result<()> {
+        if let [key] = keys {
+            return self.put(key, value).await;
+        }
+
+        let put = |key: &String| field(2, &field(2, &[field(1, key.as_bytes()), field(2, value)].concat()));
+        self.call("/etcdserverpb.KV/Txn", &keys.iter().map(put).collect::<Vec<_>>()).await.map(drop)
+    }
+
+    async fn watch(&mut self) -> Result<UnboundedReceiver<Instant>> {
+        let create = Bytes::from(field(1, &field(1, loopback::WATCHED_KEY.as_bytes())));
+        let requests = Request::new(tokio_stream::once(create).chain(tokio_stream::pending()));
+        self.0.ready().await?;
+        let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
+        let mut events = self.0.streaming(requests, path, Raw).await?.into_inner();
+
+        let (sender, receiver) = unbounded_channel();
+        tokio::spawn(async move {
+            while matches!(events.next().await, Some(Ok(_))) && sender.send(Instant::now()).is_ok() {}
+        });
+        Ok(receiver)
+    }
 }
 
 impl Writer for Client {

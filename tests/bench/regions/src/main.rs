@@ -2,6 +2,7 @@
 
 mod counter;
 mod etcd;
+mod loopback;
 mod network;
 #[path = "../../requests/src/raw.rs"]
 mod raw;
@@ -65,6 +66,9 @@ async fn main() -> Result<()> {
     tokio::time::sleep(START_TIME).await;
     members[0].registers().put("first", VALUE).await?;
 
+    if network::is_loopback() {
+        return loopback::compare(&members).await;
+    }
     if env::args().all(|argument| argument != "counter") {
         compare_writes(&members).await?;
     }

@@ -23,8 +23,13 @@ pub(crate) const fn local_address(member: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 9, 0, member)
 }
 
-pub(crate) const fn remote_address(member: u8) -> Ipv4Addr {
-    Ipv4Addr::new(10, 9, 1, member)
+pub(crate) fn remote_address(member: u8) -> Ipv4Addr {
+    Ipv4Addr::new(10, 9, if is_loopback() { 0 } else { 1 }, member)
+}
+
+/// Returns whether the members reach each other directly.
+pub(crate) fn is_loopback() -> bool {
+    std::env::args().any(|argument| argument == "loopback")
 }
 
 fn ip(arguments: &str) -> Result<()> {
@@ -39,6 +44,11 @@ pub(crate) fn start() -> Result<()> {
     ip(&format!("link set {DEVICE} txqueuelen 10000 up"))?;
     for member in MEMBERS {
         ip(&format!("address add {} dev {DEVICE}", local_address(member)))?;
+    }
+    if is_loopback() {
+        // The addresses exist only as long as the device does.
+        std::mem::forget(device);
+        return Ok(());
     }
     ip(&format!("route add {}/24 dev {DEVICE}", remote_address(0)))?;
 

@@ -17,6 +17,9 @@ use crate::oracle::{AgentId, Check, CounterValue, Event, Outcome};
 
 /// The name of both the lock and the register.
 const NAME: &str = "counter";
+/// Every second write also sets this register, which is too long for a datagram.
+const COPY: &str = "counter/copy";
+const COPY_PADDING: usize = 3_000;
 /// The time after which a holder starts no further increment.
 const HOLD_TIME: Duration = Duration::from_millis(300);
 /// The time between a read and its write. Faults can strike there, and it limits the load.
@@ -58,28 +61,46 @@ fn increment_for_hold_time(context: &Context, agent: AgentId, fence: &Value) -> 
     Ok(())
 }
 
-/// Reads the counter without the lock.
+/// Reads the counter without the lock, as the first snapshot of a watch.
 pub(super) fn read_unfenced(context: &Context, agent: AgentId) -> io::Result<u64> {
-    read(context, agent, &Value::Null)
+    let started = context.now();
+    let mut connection = connect(context, agent)?;
+    connection.send(&json!({"do": "register_watch", "prefix": NAME}))?;
+    connection.read()?;
+    record_snapshot(context, agent, &connection.read_any()?, started)
 }
 
 fn read(context: &Context, agent: AgentId, fence: &Value) -> io::Result<u64> {
     let started = context.now();
     let mut connection = connect(context, agent)?;
-    connection.send(&json!({"do": "register_get", "key": NAME, "fence": fence}))?;
-    let response = connection.read_any()?;
+    connection.send(&json!({"do": "register_list", "prefix": NAME, "limit": 2, "fence": fence}))?;
+    record_snapshot(context, agent, &connection.read_any()?, started)
+}
 
-    let value = response["ok"]["register"]["value"]["text"].as_str().and_then(parse);
-    if value.is_none() && response["code"] != "not_found" {
-        if response.get("ok").is_some() {
-            context
-                .add_finding(Check::CorruptData, format!("{agent} returned a corrupt counter: {response}"));
-        }
-        return Err(log_refusal(context, agent, &response));
+/// Checks that the counter and its copy are from one write, if that had both. Returns the count.
+fn record_snapshot(
+    context: &Context,
+    agent: AgentId,
+    response: &Value,
+    started: Duration,
+) -> io::Result<u64> {
+    let Some(rows) = response["ok"]["registers"].as_array() else {
+        return Err(log_refusal(context, agent, response));
+    };
+    let value_at = |index: usize| parse(rows.get(index)?["value"]["text"].as_str()?.trim_end());
+
+    let value = value_at(0);
+    if !rows.is_empty() && value.is_none_or(|value| has_copy(value) && value_at(1) != Some(value)) {
+        context.add_finding(Check::CorruptData, format!("{agent} returned a corrupt counter: {response}"));
+        return Err(log_refusal(context, agent, response));
     }
 
     context.record(Event::CounterRead { agent, value, started });
     Ok(value.map_or(0, |value| value.number))
+}
+
+const fn has_copy(value: CounterValue) -> bool {
+    value.write % 2 == 1
 }
 
 /// Writes the counter, and fails unless the write is acknowledged.
@@ -87,7 +108,12 @@ fn write(context: &Context, agent: AgentId, fence: &Value, number: u64) -> io::R
     let mut connection = connect(context, agent)?;
     let value = CounterValue { number, write: NEXT_WRITE.fetch_add(1, Ordering::Relaxed) };
     let text = format!("{number} {}", value.write);
-    let request = json!({"do": "register_put", "key": NAME, "value": {"text": text}, "fence": fence});
+    let request = if has_copy(value) {
+        let writes = json!([{"key": NAME, "value": {"text": text}}, {"key": COPY, "value": {"text": format!("{text:COPY_PADDING$}")}}]);
+        json!({"do": "register_write", "writes": writes, "fence": fence})
+    } else {
+        json!({"do": "register_put", "key": NAME, "value": {"text": text}, "fence": fence})
+    };
 
     lock(&context.increments).begin()?;
     context.record(Event::IncrementStarted(value));

@@ -25,6 +25,7 @@ mod tls_files;
 mod transport;
 mod updates;
 mod voters;
+mod watches;
 
 /// Defines one test for each scenario and each combination of drivers. A scenario is a function whose
 /// argument gives the drivers of its three nodes. The first two combinations cover both drivers, so the others

@@ -4,14 +4,15 @@ use std::string::String;
 use std::vec::Vec;
 
 use crate::api::command::Expect;
+use crate::api::write::Write;
 use crate::base::id::NodeId;
-use crate::base::limits::{FRAGMENT_BYTES, KEY_BYTES_MAX, REGISTER_BYTES_MAX, REPLICAS_MAX};
+use crate::base::limits::{FRAGMENT_BYTES, KEY_BYTES_MAX, REPLICAS_MAX, SHORT_REGISTER_BYTES};
 use crate::base::time::Time;
 use crate::coordination::registers::codec::Codec;
 use crate::coordination::registers::disk::LogHeader;
 use crate::coordination::registers::message::{
-    Accept, Ack, Ballot, Blob, Change, Entry, GAPS_MAX, Gap, Message, Outcome, Process, ReplicaSet, Reply,
-    Stamp, Status, Transfer,
+    Accept, Ack, Announcement, Ballot, Blob, Change, Digest, Entry, GAPS_MAX, Gap, Message, Outcome, Process,
+    ReplicaSet, Reply, Stamp, Status, Transfer,
 };
 use crate::coordination::registers::replica::Replica;
 use crate::coordination::registers::rounds::Rounds;
@@ -44,6 +45,10 @@ fn messages(
     let sets = vec![(1..=replicas as u64).map(|id| (NodeId(id), PROCESS)).collect::<ReplicaSet>(); 2];
     let request =
         RegisterRequest::put(&key, value.clone()).expect(Expect::Version(stamp(1).version())).fenced(fence);
+    let prefix = key.clone();
+    let several =
+        RegisterRequest::write([Write::delete(&key), Write::put("", &value[..value_len.saturating_sub(14)])])
+            .fenced(fence);
     let accept = |changes| {
         Message::Accept(Accept {
             ticket: 3,
@@ -75,6 +80,36 @@ fn messages(
         Message::Transfer(Transfer::Part { handle: 2, index: 4_000, bytes: vec![7; blob_len] }),
         Message::Transfer(Transfer::Echo { handle: 2, tag: 3 }),
         Message::Transfer(Transfer::Close { handle: 2 }),
+        Message::Request { boot: 1, seq: 3, floor: 2, term: BALLOT, request: several, time_left: 8 },
+        Message::Request {
+            boot: 1,
+            seq: 3,
+            floor: 2,
+            term: BALLOT,
+            request: RegisterRequest::list_first(&prefix, 6),
+            time_left: 8,
+        },
+        Message::LargeRequest(Announcement {
+            boot: 1,
+            seq: 3,
+            floor: 2,
+            term: BALLOT,
+            time_left: 8,
+            handle: 4,
+            len: 3_000,
+        }),
+        reply(Reply::Done {
+            seq: 3,
+            outcome: Outcome::LargeValue(blob()),
+            had_room: trailing.map(|()| true),
+        }),
+        reply(Reply::Done {
+            seq: 3,
+            outcome: Outcome::ConflictAt { index: 1, version: None },
+            had_room: trailing.map(|()| true),
+        }),
+        Message::Watch { prefix: prefix.clone(), digest: Digest::default() },
+        Message::Watched { prefix, has_changed: true },
     ]
 }
 
@@ -124,6 +159,9 @@ fn trailing_fields_only_extend_their_messages() {
             | Message::Poll { .. }
             | Message::Reply { .. }
             | Message::Prepare { .. }
+            | Message::LargeRequest(_)
+            | Message::Watch { .. }
+            | Message::Watched { .. }
             | Message::Transfer(_) => &[],
         };
 
@@ -136,7 +174,7 @@ fn trailing_fields_only_extend_their_messages() {
 #[test]
 fn largest_messages_fit_into_a_forwarded_datagram() {
     for message in
-        messages(KEY_BYTES_MAX, REGISTER_BYTES_MAX - KEY_BYTES_MAX, FRAGMENT_BYTES, REPLICAS_MAX, Some(()))
+        messages(KEY_BYTES_MAX, SHORT_REGISTER_BYTES - KEY_BYTES_MAX, FRAGMENT_BYTES, REPLICAS_MAX, Some(()))
     {
         let bytes = message.encode();
         assert!(bytes.encode().len() <= REGISTER_BATCH_BYTES, "{message:?}");

@@ -5,7 +5,7 @@
 use core::ops::Range;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
-use std::string::ToString;
+use std::string::{String, ToString};
 use std::vec::Vec;
 use std::{format, vec};
 
@@ -14,6 +14,7 @@ use crate::api::action::Notice;
 use crate::api::command::Expect;
 use crate::api::config::RegistersConfig;
 use crate::api::generation::Generation;
+use crate::api::write::Write;
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::REGISTER_REQUESTS_MAX;
 use crate::base::rng::{Rng, Stream};
@@ -24,12 +25,14 @@ use crate::coordination::registers::message::{Ballot, Message, ReplicaSet};
 use crate::coordination::registers::prior_use::PriorUse;
 use crate::coordination::registers::protocol::Protocol;
 use crate::coordination::registers::replica::Replica;
-use crate::coordination::registers::{Fence, RegisterError, RegisterRequest, RegisterResponse};
+use crate::coordination::registers::{Fence, Register, RegisterError, RegisterRequest, RegisterResponse};
 use crate::transport::congestion::INITIAL_WINDOW_BYTES;
 
 const MEMBERS: [NodeId; 5] = [NodeId(0), NodeId(1), NodeId(2), NodeId(3), NodeId(4)];
 const GENERATION: Generation = Generation::from_random(0);
 const KEYS: usize = 6;
+/// The prefix of the keys that are only written together, each with the same value.
+const GROUP: &str = "group/";
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(800);
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(25);
 /// After a loss, each window of results may take this many response timeouts.
@@ -93,6 +96,8 @@ struct Host {
     slots: [Vec<u8>; 2],
     backup: [Vec<u8>; 2],
     is_partitioned: bool,
+    /// The latest snapshot of the watch of [`GROUP`].
+    snapshot: Option<Vec<(String, Register)>>,
 }
 
 struct World {
@@ -251,7 +256,18 @@ impl World {
         }
 
         for notice in out.notices {
+            if let Notice::RegistersChanged { result: Ok(rows), .. } = &notice {
+                assert_whole(rows);
+                let version =
+                    |rows: &[(String, Register)]| rows.first().map(|(_, register)| register.version);
+                let earlier = self.host(from).snapshot.replace(rows.clone());
+                assert!(earlier.and_then(|rows| version(&rows)) <= version(rows), "a watch goes back");
+            }
+
             let Notice::Register { id, result } = notice else { continue };
+            if let Ok(RegisterResponse::List(rows)) = &result {
+                assert_whole(rows);
+            }
             let call = self.calls.get_mut(&(boot, id.0)).expect("the request was submitted");
             assert_eq!(call.end, u64::MAX, "a request has only one result");
             self.event_count += 1;
@@ -309,7 +325,8 @@ impl World {
 
     fn submit_random_request(&mut self) {
         let key = self.rng.below(KEYS).to_string();
-        let value = format!("{} ", self.rng.next_u64()).repeat(1 + self.rng.below(25));
+        let value = format!("{} ", self.rng.next_u64())
+            .repeat(1 + self.rng.below(25) * if self.rng.below(8) == 0 { 6 } else { 1 });
         let calls = self.calls.values().filter(|call| call.request.key == key);
 
         let mut request = match self.rng.below(4) {
@@ -331,6 +348,45 @@ impl World {
             request,
             REQUEST_TIMEOUT * u32::try_from(share).expect("it is small") / 100,
         );
+    }
+
+    /// Writes or lists the keys of [`GROUP`], or starts to watch them.
+    fn submit_group_request(&mut self) {
+        let id = MEMBERS[self.rng.below(MEMBERS.len())];
+        let value = format!("{} ", self.rng.next_u64()).repeat(1 + self.rng.below(40));
+        match self.rng.below(8) {
+            0 => self.step(id, &mut |protocol, env| {
+                protocol.watches.start(GROUP.into(), env.now).expect("there is room")
+            }),
+            1 | 2 => self.submit(id, RegisterRequest::list(GROUP)),
+            _ => self.submit(
+                id,
+                RegisterRequest::write((0..3).map(|key| Write::put(format!("{GROUP}{key}"), value.clone()))),
+            ),
+        }
+    }
+
+    /// Asserts that every watch gets a last change, and ends the watches (rule I18).
+    fn assert_watches_are_current(&mut self) {
+        for id in MEMBERS {
+            self.step(id, &mut |protocol, env| {
+                protocol.watches.start(GROUP.into(), env.now).expect("there is room")
+            });
+        }
+        self.run(500);
+        self.submit(
+            MEMBERS[0],
+            RegisterRequest::write((0..3).map(|key| Write::put(format!("{GROUP}{key}"), "last"))),
+        );
+        self.run(500);
+
+        for id in MEMBERS {
+            assert!(
+                self.host(id).snapshot.as_ref().is_some_and(|rows| rows[0].1.value == b"last"),
+                "{id} is behind"
+            );
+            self.step(id, &mut |protocol, _| protocol.watches.end(GROUP));
+        }
     }
 
     /// Returns whether the committed replica set lists the member's current process, or omits the member.
@@ -454,6 +510,33 @@ impl World {
     }
 }
 
+/// Asserts that a list of [`GROUP`] shows one whole write, or none (rule I17).
+fn assert_whole(rows: &[(String, Register)]) {
+    assert!(
+        rows.is_empty() || rows.len() == 3 && rows.iter().all(|(_, register)| *register == rows[0].1),
+        "{rows:?}"
+    );
+}
+
+/// Asserts that each value of [`GROUP`] has one version, in all results (rule I8).
+fn assert_no_group_write_is_repeated(world: &World) {
+    let mut versions = BTreeMap::new();
+    for call in world.calls.values().filter(|call| matches!(call.request.key.as_str(), "" | GROUP)) {
+        let seen = match &call.result {
+            Ok(RegisterResponse::Written(version)) => {
+                call.request.changes().next().map(|(_, value, _)| (value, *version))
+            }
+            Ok(RegisterResponse::List(rows)) => {
+                rows.first().map(|(_, row)| (Some(row.value.as_slice()), row.version))
+            }
+            _ => None,
+        };
+        if let Some((value, version)) = seen {
+            assert_eq!(*versions.entry(value).or_insert(version), version, "a write ran twice: {call:?}");
+        }
+    }
+}
+
 /// Runs one seed, and returns the number of acknowledged writes.
 fn run_seed(seed: u64) -> usize {
     let mut world = World::new(seed);
@@ -470,12 +553,17 @@ fn run_seed(seed: u64) -> usize {
             }
         }
         world.submit_random_request();
+        if seed % 4 >= 2 && world.rng.below(4) == 0 {
+            world.submit_group_request();
+        }
         world.run(20);
     }
 
     world.heal();
+    world.assert_watches_are_current();
     world.assert_recovered();
     world.assert_short_outage_is_repaired();
+    assert_no_group_write_is_repeated(&world);
     for key in (0..KEYS).map(|key| key.to_string()) {
         assert_linearizable(&world.calls.values().filter(|call| call.request.key == key).collect::<Vec<_>>());
     }

@@ -107,9 +107,9 @@ fn register_above_its_size_limit_is_refused() {
     let mut cluster = Cluster::new();
     let put = |len: usize| RegisterRequest::put("key", vec![7; len - 3]);
 
-    assert!(cluster.request(put(REGISTER_BYTES_MAX)).is_ok());
-    let rejected = cluster.lan.refused(4, Command::Register(put(REGISTER_BYTES_MAX + 1)));
-    assert_eq!(rejected, Rejected::Oversized { what: Field::Register, len: 961, max: 960 });
+    assert!(cluster.request(put(REGISTER_BYTES_MAX - 32)).is_ok());
+    let rejected = cluster.lan.refused(4, Command::Register(put(REGISTER_BYTES_MAX - 31)));
+    assert_eq!(rejected, Rejected::Oversized { what: Field::Register, len: 66_561, max: 66_560 });
 }
 
 #[test]

@@ -2,12 +2,13 @@
 
 use std::cell::RefCell;
 use std::io::{self, BufRead as _, Write as _};
+use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use bruit::errors::RecvError;
-use bruit::internal::Follows;
-use bruit::{Bruit, DriverNotice, Follow, Notices};
+use bruit::{Bruit, DriverNotice, Notices};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{RecvFlags, SendFlags, recv, send};
 
@@ -191,26 +192,36 @@ impl Subscription<'_> {
         }
     }
 
-    /// Waits for the next update of a watch. Returns `None` once the node has stopped, and fails if the caller is
-    /// gone.
-    pub(crate) fn next_update<F: Follows>(
+    /// Waits for the next item of a watch, which `next_within` returns. Returns `None` once the node has stopped, and
+    /// fails if the caller is gone.
+    pub(crate) fn next_item<T>(
         &self,
-        watch: &mut Follow<F>,
+        mut next_within: impl FnMut(Duration) -> Option<T>,
         bruit: &Bruit,
-    ) -> Result<Option<F::Update>, Refusal> {
+    ) -> Result<Option<T>, Refusal> {
         loop {
             self.refuse_requests()?;
-            if let Some(update) = watch.next_within(LIVENESS_CHECK_INTERVAL) {
-                return Ok(Some(update));
+            if let Some(item) = next_within(LIVENESS_CHECK_INTERVAL) {
+                return Ok(Some(item));
             }
 
             if bruit.stopped_within(Duration::ZERO).is_some() {
-                return Ok(watch.next_within(Duration::ZERO));
+                return Ok(next_within(Duration::ZERO));
             }
             if !self.caller.is_connected() {
                 return Err(DISCONNECTED_MESSAGE.into());
             }
         }
+    }
+
+    /// Waits until the node has stopped. Fails as soon as the caller is gone.
+    pub(crate) fn wait_until_stopped(&self, bruit: &Bruit) -> Result<(), Refusal> {
+        let wait_for_input = |within| {
+            let mut input = [PollFd::new(self.caller.stream.as_fd(), PollFlags::POLLIN)];
+            let _ = poll(&mut input, PollTimeout::try_from(within).unwrap_or(PollTimeout::MAX));
+            None::<()>
+        };
+        self.next_item(wait_for_input, bruit).map(drop)
     }
 
     /// Refuses the requests that have arrived during the subscription.

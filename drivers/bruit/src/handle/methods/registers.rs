@@ -102,6 +102,33 @@ macro_rules! register_methods {
             self.rows(RegisterRequest::list(prefix))$(.$await)?
         }
 
+        /// Reads like [`list`](Self::list), but only the `count` registers with the lowest keys.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`request`](Self::request).
+        #[doc(alias("limit", "queue"))]
+        pub $($async)? fn list_first(
+            &self,
+            prefix: impl Into<String>,
+            count: usize,
+        ) -> Result<std::collections::BTreeMap<String, Register>, RegisterError> {
+            self.rows(RegisterRequest::list_first(prefix, count))$(.$await)?
+        }
+
+        /// Watches the registers that start with `prefix`: yields their current values, and then those after each
+        /// change. The watch has neither this handle's fence nor its timeout.
+        ///
+        /// Each item is an atomic snapshot, and is later than the previous one unless the registers were recovered.
+        /// States can be skipped. **An error means that the last snapshot may be stale.** The watch continues, and yields
+        /// the next snapshot even if nothing has changed.
+        ///
+        /// Each change transfers all registers with the prefix. A member can watch 64 prefixes.
+        #[must_use]
+        pub fn watch(&self, prefix: impl Into<String>) -> RegisterWatch {
+            RegisterWatch::new(self.client.watch(prefix.into()))
+        }
+
         /// Reads like [`list`](Self::list), for monitoring or a backup. Unlike any other request, it leaves
         /// [unused registers](RegisterRequest::inspect) unused.
         ///
@@ -135,7 +162,7 @@ macro_rules! register_methods {
             key: impl Into<String>,
             value: impl Into<Vec<u8>>,
         ) -> Result<Version, RegisterError> {
-            self.write(RegisterRequest::put(key, value))$(.$await)?
+            self.version(RegisterRequest::put(key, value))$(.$await)?
         }
 
         /// Writes a register only if it has the expected version, or no value (compare-and-set).
@@ -151,7 +178,22 @@ macro_rules! register_methods {
             value: impl Into<Vec<u8>>,
             expect: Expect,
         ) -> Result<Version, RegisterError> {
-            self.write(RegisterRequest::put(key, value).expect(expect))$(.$await)?
+            self.version(RegisterRequest::put(key, value).expect(expect))$(.$await)?
+        }
+
+        /// Changes several registers atomically, and returns the version that all of them get.
+        ///
+        /// Either all conditions hold and all changes happen, or nothing changes. The conditions see the earlier
+        /// state, and the last write to a key wins.
+        ///
+        /// # Errors
+        ///
+        /// Fails with [`Conflict`](RegisterErrorKind::Conflict) if a condition does not hold, and
+        /// [`failed_key`](RegisterError::failed_key) then names it. Fails with [`Rejected`](RegisterErrorKind::Rejected)
+        /// if there is no write, or one has a TTL. Also fails for the same reasons as [`request`](Self::request).
+        #[doc(alias("transaction", "txn"))]
+        pub $($async)? fn write(&self, writes: impl IntoIterator<Item = bruit_core::Write>) -> Result<Version, RegisterError> {
+            self.version(RegisterRequest::write(writes))$(.$await)?
         }
 
         /// Deletes a register. Deleting a missing register succeeds.
@@ -169,7 +211,7 @@ macro_rules! register_methods {
         ///
         /// Fails for the same reasons as [`put_if`](Self::put_if).
         pub $($async)? fn delete_if(&self, key: impl Into<String>, expect: Expect) -> Result<(), RegisterError> {
-            self.write(RegisterRequest::delete(key).expect(expect))$(.$await)?.map(drop)
+            self.version(RegisterRequest::delete(key).expect(expect))$(.$await)?.map(drop)
         }
 
         /// Atomically replaces the value of a register with `change(current)`, and returns the new value.
@@ -283,7 +325,7 @@ macro_rules! register_methods {
             self.client.state_after_probe(result.as_ref())
         }
 
-        $($async)? fn write(&self, request: RegisterRequest) -> Result<Version, RegisterError> {
+        $($async)? fn version(&self, request: RegisterRequest) -> Result<Version, RegisterError> {
             // The kind of response comes from the leader, so a mismatch must not cause a panic.
             let RegisterResponse::Written(version) = self.request(request)$(.$await)?? else {
                 return Err(RegisterErrorKind::Unknown.into());

@@ -114,7 +114,7 @@ fn classify(notice: &Notice<'_>) -> Classification {
         | Notice::RequestCancelled { .. }
         | Notice::RequestEnded { .. } => ("request", Store, DEBUG),
         Notice::Administered { .. } => ("request", Quorum, DEBUG),
-        Notice::Register { .. } => ("register", Store, DEBUG),
+        Notice::Register { .. } | Notice::RegistersChanged { .. } => ("register", Store, DEBUG),
         Notice::RegisterState(RegisterState::Serving) => ("registers", Store, INFO),
         Notice::RegisterState(_) => ("registers", Store, WARN),
         Notice::RegistersReplaced { .. } => ("registers-replaced", Store, WARN),

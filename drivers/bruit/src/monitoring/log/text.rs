@@ -301,6 +301,12 @@ fn register_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Optio
         Notice::Administered { id, result: Err(error) } => format!("request {id} failed: {error}"),
         Notice::Register { id, result: Ok(_) } => format!("request {} succeeded", id.0),
         Notice::Register { id, result: Err(error) } => format!("request {} failed: {error}", id.0),
+        Notice::RegistersChanged { prefix, result: Ok(_) } => {
+            format!("the registers under {prefix:?} have changed")
+        }
+        Notice::RegistersChanged { prefix, result: Err(error) } => {
+            format!("the watch of {prefix:?} may be stale: {error}")
+        }
         Notice::RegisterState(RegisterState::Serving) => "this member serves the registers".to_owned(),
         Notice::RegisterState(RegisterState::WaitingFor(ids)) => {
             format!(

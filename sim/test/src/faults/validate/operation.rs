@@ -7,8 +7,8 @@ use core::time::Duration;
 use bruit_core::Config;
 use bruit_core::limits::{
     FRAGMENT_BYTES, FRAGMENTS_MAX, KEY_BYTES_MAX, META_BYTES_MAX, NAME_BYTES_MAX, QUERY_BYTES_MAX,
-    QUERY_MEMBERS_MAX, QUERY_TIME_MAX, REGISTER_BYTES_MAX, REQUEST_BYTES_MAX, ROSTER_BYTES_MAX, SHARDS_MAX,
-    TOPIC_BYTES_MAX, WRITE_BYTES_MAX,
+    QUERY_MEMBERS_MAX, QUERY_TIME_MAX, REQUEST_BYTES_MAX, ROSTER_BYTES_MAX, SHARDS_MAX, TOPIC_BYTES_MAX,
+    WRITE_BYTES_MAX,
 };
 
 use super::network;
@@ -121,12 +121,14 @@ fn validate_command(op: &Op) -> Result<(), String> {
         }
         Op::Voters { voters, .. } => at_most("voters", *voters, NODES_MAX as usize),
         Op::NameVoters { voters } => at_most("voters", *voters, NAMED_VOTERS_MAX),
-        Op::Register { action: RegisterAction::Get | RegisterAction::List, if_unchanged: true, .. } => {
-            Err("`if_unchanged` applies only to `put` and `delete`".into())
-        }
+        Op::Register {
+            action: RegisterAction::Get | RegisterAction::List | RegisterAction::ListFirst,
+            if_unchanged: true,
+            ..
+        } => Err("`if_unchanged` applies only to `put`, `delete` and `write`".into()),
         Op::Register { key, bytes, .. } => {
             length_in("key", key, 0..=KEY_BYTES_MAX)?;
-            at_most("bytes", *bytes, REGISTER_BYTES_MAX - key.len())
+            at_most("bytes", *bytes, WRITE_BYTES_MAX)
         }
         Op::ShardRequest { bytes, count, .. } => {
             at_most("bytes", *bytes, REQUEST_BYTES_MAX)?;

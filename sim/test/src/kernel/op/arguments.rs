@@ -15,6 +15,10 @@ pub enum RegisterAction {
     Delete,
     /// Reads all registers that start with the key.
     List,
+    /// Writes the key like a put. The same write sets or deletes the key that consists of its first character.
+    Write,
+    /// Reads the first two registers that start with the key.
+    ListFirst,
 }
 
 /// A fault that targets the leader.

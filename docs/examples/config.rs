@@ -1,0 +1,42 @@
+//! A versioned configuration in several registers, with atomic changes and a rollback.
+
+use std::collections::BTreeMap;
+
+use bruit::data::{Register, Write};
+use bruit::errors::RegisterError;
+use bruit::tokio::{Expect, Registers};
+
+pub(crate) type Config = BTreeMap<String, Vec<u8>>;
+
+fn parts(rows: &BTreeMap<String, Register>, prefix: &str) -> Config {
+    let part =
+        |(key, row): (&String, &Register)| Some((key.strip_prefix(prefix)?.to_owned(), row.value.clone()));
+    rows.iter().filter_map(part).collect()
+}
+
+/// Replaces the configuration, or with `None` restores the previous one. A concurrent change causes a conflict.
+pub(crate) async fn change(registers: &Registers, new: Option<Config>) -> Result<(), RegisterError> {
+    let rows = registers.list("config/").await?;
+    let head = rows.get("config/head").map_or(Expect::Nothing, |head| Expect::Version(head.version));
+    let new = new.unwrap_or_else(|| parts(&rows, "config/old/"));
+
+    let mut writes: Vec<Write> = rows.keys().map(Write::delete).collect();
+    writes.push(Write::put("config/head", "").expect(head));
+    for (directory, config) in [("old", parts(&rows, "config/now/")), ("now", new)] {
+        writes.extend(
+            config.into_iter().map(|(name, value)| Write::put(format!("config/{directory}/{name}"), value)),
+        );
+    }
+    registers.write(writes).await.map(drop)
+}
+
+/// Calls `apply` with the current configuration, and again after each change.
+pub(crate) async fn follow(registers: &Registers, mut apply: impl FnMut(Config)) {
+    let mut snapshots = registers.watch("config/now/");
+    while let Some(snapshot) = snapshots.next().await {
+        match snapshot {
+            Ok(rows) => apply(parts(&rows, "config/now/")),
+            Err(error) => eprintln!("the configuration may be stale: {error}"),
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Service discovery for clients of the socket: values that end with their connection, and the live members that have them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bruit::core::Write;
+use bruit::membership::LiveView;
+
+use crate::base::bytes::Bytes;
+use crate::member::control::Caller;
+use crate::member::handler::RequestHandler;
+use crate::protocol::Reply;
+use crate::protocol::maps::LiveMemberView;
+use crate::protocol::refusal::Refusal;
+
+/// The values of each key, oldest first. A client that restarts can connect again before its old connection has closed.
+type Values = BTreeMap<String, Vec<Arc<[u8]>>>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Publications(Mutex<Values>);
+
+impl Publications {
+    /// A caller keeps the lock during its write, so that the map ends with the latest value.
+    fn lock(&self) -> MutexGuard<'_, Values> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl RequestHandler {
+    /// Keeps a value in this member's map until the client disconnects or the node stops.
+    pub(crate) fn publish(&self, key: &str, value: &Bytes, caller: &Caller<'_>) -> Result<Reply, Refusal> {
+        let value: Arc<[u8]> =
+            value.to_vec().ok_or_else(|| Refusal::invalid("the value is not hexadecimal"))?.into();
+        let subscription = caller.subscribe()?;
+
+        let mut all = self.publications.lock();
+        self.bruit
+            .write([Write::put(key, &*value).transient()])
+            .map_err(|rejected| self.refusal_for(&rejected))?;
+        all.entry(key.to_owned()).or_default().push(Arc::clone(&value));
+        drop(all);
+
+        let replied = caller.reply(Reply::Published {}).map_err(Refusal::from);
+        let ended = replied.and_then(|()| subscription.wait_until_stopped(&self.bruit));
+        self.withdraw(key, &value);
+        ended.map(|()| Reply::Ended {})
+    }
+
+    /// Replaces a value with the latest one that another client still publishes, or deletes its key.
+    fn withdraw(&self, key: &str, value: &Arc<[u8]>) {
+        let mut all = self.publications.lock();
+        let Some(values) = all.get_mut(key) else { return };
+        values.retain(|other| !Arc::ptr_eq(other, value));
+
+        // An earlier value can exceed the quota by now. The closed client's value must go in any case.
+        let earlier =
+            values.last().map(|earlier| self.bruit.write([Write::put(key, &**earlier).transient()]));
+        if !matches!(earlier, Some(Ok(_))) {
+            let _ = self.bruit.write([Write::delete(key)]);
+        }
+        if values.is_empty() {
+            all.remove(key);
+        }
+    }
+
+    /// Streams the live members that have keys with this prefix, until the client disconnects or the node stops.
+    pub(crate) fn live_views(&self, prefix: String, caller: &Caller<'_>) -> Result<Reply, Refusal> {
+        let subscription = caller.subscribe()?;
+        caller.disable_write_timeout()?;
+        let mut views = self.bruit.live_views(prefix);
+        caller.reply(Reply::Listening {})?;
+
+        // Members without such keys come and go too.
+        let mut last = None;
+        while let Some(view) = subscription.next_item(|within| views.next_within(within), &self.bruit)? {
+            let members = members_with_values(&view);
+            if last.as_ref() != Some(&members) {
+                caller.reply(Reply::LiveView(last.insert(members).clone()))?;
+            }
+        }
+        Ok(Reply::Ended {})
+    }
+}
+
+fn members_with_values(view: &LiveView) -> Vec<LiveMemberView> {
+    let members = view.iter().filter(|(_, map)| !map.is_empty()).map(|(member, map)| LiveMemberView {
+        id: member.id.to_string(),
+        name: member.name.to_string(),
+        values: map.iter().map(|(key, value)| (key.clone(), Bytes::of(value))).collect(),
+    });
+    members.collect()
+}
