@@ -22,6 +22,8 @@ pub(super) const CHUNK_BYTES: usize = 64 << 10;
 const QUEUE_BYTES: usize = 3 << 20;
 /// A connection that carries data is polled this often. A proxy would defeat `TCP_USER_TIMEOUT`.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// A peer that has returned no datagram for this long can probably dial this member again.
+const REPLY_MEMORY: Duration = Duration::from_secs(120);
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 22;
 
@@ -43,12 +45,19 @@ pub(super) struct Dialled {
     pub(super) round_trip: Duration,
     /// When a spare was last opened for this connection, or for the one that it has replaced.
     pub(super) spare_opened_at: Option<Instant>,
-    /// Whether the other end has returned a datagram, and so cannot dial this member.
-    pub(super) has_replies: bool,
+    /// When the other end has last returned a datagram, over this connection or one that it has replaced.
+    pub(super) replied_at: Option<Instant>,
     /// Whether the other end has reported that it can neither dial this member nor reply here.
     pub(super) is_one_way: bool,
     has_greeted: bool,
     decoder: ReplyDecoder,
+}
+
+impl Dialled {
+    /// Returns whether the other end cannot dial this member, and so depends on this connection.
+    pub(super) fn has_replies(&self, now: Instant) -> bool {
+        self.replied_at.is_some_and(|at| now - at < REPLY_MEMORY)
+    }
 }
 
 /// The end that has accepted the connection.
@@ -126,7 +135,7 @@ impl Connection {
             lane,
             round_trip: Duration::ZERO,
             spare_opened_at: None,
-            has_replies: false,
+            replied_at: None,
             is_one_way: false,
             has_greeted: false,
             decoder: ReplyDecoder::default(),
@@ -324,7 +333,7 @@ impl Connection {
                 }
                 Reply::OneWay => dialled.is_one_way = true,
                 Reply::Datagram(bytes) => {
-                    dialled.has_replies = true;
+                    dialled.replied_at = Some(now);
                     self.used_at = now;
                     datagrams.push(bytes);
                 }

@@ -48,6 +48,15 @@ pub(super) fn watch(paths: &[PathBuf; 3], name: &str) -> io::Result<Arc<dyn Cert
             "{name:?} is not a DNS name; set the name in the certificates as the TLS server name"
         ))
     })?;
+
+    // An error names its file, and would so print a key that was passed in place of its path.
+    if paths
+        .iter()
+        .map(|path| path.to_string_lossy())
+        .any(|path| path.contains("-----BEGIN") || path.contains('\n'))
+    {
+        return Err(io::Error::other("a TLS option contains PEM text; pass the path of a file instead"));
+    }
     let files = Files { paths: paths.each_ref().map(|path| anchored(path)), name };
 
     let current = Mutex::new(Arc::new(files.load(files.read()?)?));

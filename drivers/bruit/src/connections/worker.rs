@@ -316,7 +316,10 @@ impl Worker {
         if let Some(Connection { end: End::Accepted(accepted), .. }) = self.connections.get_mut(&call.token) {
             accepted.is_one_way = route == Route::OneWay;
         }
-        if self.callers.start_trial(&call.greeting, now) {
+
+        // A member may listen where another one's connection comes from. A successful dial takes precedence.
+        let is_shadowed = self.callers.ways_back(sender).next().is_some();
+        if self.callers.start_trial(&call.greeting, now) || is_shadowed {
             self.dial(sender, Lane::Main, now);
         }
 

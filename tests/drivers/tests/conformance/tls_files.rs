@@ -6,6 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bruit::diagnostics::WarningId;
 use bruit::internal::check_certificates;
+use bruit::transport::Transport;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
 
@@ -84,6 +85,8 @@ fn a_section_that_cannot_be_used_is_refused_with_its_cause() {
     for (appended, cause) in [
         (valid[..200].to_owned(), format!("line {line} has no intact END")),
         (valid.replace("-----BEGIN", "----BEGIN"), "no intact BEGIN".to_owned()),
+        (valid.replace("-----", "\u{2014}\u{2013}"), "no intact BEGIN".to_owned()),
+        (format!("#{valid}"), format!("line {line} is commented out")),
         (valid.replace('\n', "\\n"), format!("line {line} is not valid base64")),
         (valid.replace("CERTIFICATE", "X509 CRL"), "revocation list".to_owned()),
         (valid.replace("CERTIFICATE", "PKCS7"), "neither a certificate nor".to_owned()),
@@ -142,6 +145,10 @@ fn no_error_contains_a_part_of_the_key() {
         files.write(name, &intact);
     }
     assert!(errors > 300, "{errors}");
+
+    let as_path = Transport::tls(files.path("ca.crt"), files.path("tls.crt"), &key);
+    let error = check_certificates(&as_path, &cluster_name()).expect_err("there is no such file");
+    assert!(!pieces.iter().any(|piece| format!("{error} {error:?}").contains(piece)));
 }
 
 #[test]

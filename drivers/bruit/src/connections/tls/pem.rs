@@ -27,16 +27,20 @@ impl Sections {
         let mut sections = Self::default();
         let mut line = 1;
 
-        for (index, piece) in text.split(BEGIN).enumerate() {
+        let mut pieces = text.split(BEGIN).enumerate().peekable();
+        while let Some((index, piece)) = pieces.next() {
             let comment = match index {
                 0 => piece,
                 _ => sections.add(piece).map_err(|cause| format!("the section at line {line} {cause}"))?,
             };
 
             line += piece.matches('\n').count();
-            if let Some((_, after)) = comment.split_once(END) {
-                let line = line - after.matches('\n').count();
-                return Err(format!("the section that ends at line {line} has no intact BEGIN line"));
+            if let Some(lines_after) = comment.rsplit('\n').position(has_marker) {
+                return Err(format!("the section at line {} has no intact BEGIN line", line - lines_after));
+            }
+            if pieces.peek().is_some() && comment.rsplit('\n').next().is_some_and(|start| start.contains('#'))
+            {
+                return Err(format!("the section at line {line} is commented out; remove it"));
             }
         }
         Ok(sections)
@@ -69,4 +73,10 @@ impl Sections {
         }
         Ok(rest)
     }
+}
+
+/// Returns whether a line outside the sections has the rest of a marker. An editor may have replaced its dashes.
+fn has_marker(line: &str) -> bool {
+    let mut after_dashes = line.split(['-', '\u{2010}', '\u{2011}', '\u{2013}', '\u{2014}']).skip(1);
+    after_dashes.any(|text| text.starts_with("BEGIN") || text.starts_with("END"))
 }

@@ -63,8 +63,8 @@ struct Caller {
 #[derive(Default)]
 pub(super) struct Callers {
     by_process: BTreeMap<(SocketAddr, u64), Caller>,
-    /// The connection from which the core has last seen each real source.
-    ways_back: HashMap<SocketAddr, Token>,
+    /// The connections that each real source stands for. The one that was read last is at the end.
+    ways_back: HashMap<SocketAddr, Vec<Token>>,
 }
 
 impl Callers {
@@ -79,7 +79,9 @@ impl Callers {
         }
 
         let id = (greeting.sender, greeting.process);
-        if self.by_process.len() >= CALLERS_MAX && !self.by_process.contains_key(&id) {
+        // During a migration, callers without a certificate must leave room for the others.
+        let callers_max = if protocol == sent { CALLERS_MAX } else { CALLERS_MAX / 2 };
+        if self.by_process.len() >= callers_max && !self.by_process.contains_key(&id) {
             return Route::Direct;
         }
         let new = Caller { heard_at: now, is_tested: false, failures: 0, next_trial_at: now, source: None };
@@ -97,7 +99,9 @@ impl Callers {
         // Without TLS, anybody could claim to be this process.
         let source = if protocol == Protocol::Tls { self.lasting_source(id, source) } else { Some(source) };
         let Some(source) = source else { return Route::Taken };
-        self.ways_back.insert(source, token);
+        let ways = self.ways_back.entry(source).or_default();
+        ways.retain(|way| *way != token);
+        ways.push(token);
         Route::Back(source)
     }
 
@@ -145,12 +149,16 @@ impl Callers {
         }
     }
 
-    pub(super) fn way_back(&self, to: SocketAddr) -> Option<Token> {
-        self.ways_back.get(&to).copied()
+    /// Returns the connections to a real source, the best one first. Some may have been closed.
+    pub(super) fn ways_back(&self, to: SocketAddr) -> impl Iterator<Item = Token> {
+        self.ways_back.get(&to).into_iter().flatten().rev().copied()
     }
 
     pub(super) fn expire(&mut self, is_open: impl Fn(&Token) -> bool, now: Instant) {
-        self.ways_back.retain(|_, token| is_open(token));
+        self.ways_back.retain(|_, ways| {
+            ways.retain(&is_open);
+            !ways.is_empty()
+        });
         self.by_process.retain(|_, caller| now - caller.heard_at < MEMORY);
     }
 }
@@ -188,7 +196,10 @@ mod tests {
 
             let source = call(port, protocol).source;
             assert_eq!(callers.on_call(call(2, protocol), protocol, now), Route::Back(source));
-            assert_eq!((callers.way_back(source), callers.way_back(PRIVATE)), (Some(Token(2)), None));
+            assert_eq!(
+                (callers.ways_back(source).next(), callers.ways_back(PRIVATE).next()),
+                (Some(Token(2)), None)
+            );
         }
     }
 
@@ -201,7 +212,7 @@ mod tests {
 
         for call in [without_offer, call(2, Protocol::Tcp)] {
             assert_eq!(callers.on_call(call, Protocol::Tls, now), Route::OneWay);
-            assert_eq!(callers.way_back(call.source), None);
+            assert_eq!(callers.ways_back(call.source).next(), None);
         }
     }
 

@@ -36,13 +36,13 @@ impl Worker {
     /// Returns the connection for a datagram, and opens it if necessary.
     pub(super) fn connection_to(&mut self, to: SocketAddr, len: usize, now: Instant) -> Option<Token> {
         let main = self.outgoing(to, Lane::Main);
-        let way_back = self.callers.way_back(to).filter(|token| self.connections.contains_key(token));
+        let way_back = self.callers.ways_back(to).find(|token| self.connections.contains_key(token));
         if way_back.is_some() && !main.is_some_and(Connection::is_confirmed) {
             return way_back;
         }
 
         // A peer that replies over the main connection would see a second one as another source.
-        let has_replies = main.and_then(Connection::dialled).is_some_and(|dialled| dialled.has_replies);
+        let has_replies = main.and_then(Connection::dialled).is_some_and(|dialled| dialled.has_replies(now));
         let lane = if has_replies { Lane::Main } else { self.lanes.choose(to, len, now) };
         self.dial(to, lane, now)
     }
@@ -82,10 +82,15 @@ impl Worker {
         self.note_mismatch(&format!("cannot connect to {to}"), error, now);
     }
 
-    /// Opens a connection again at once if the peer depends on it for its own datagrams.
+    /// Opens a connection again at once if the peer depends on it for its own datagrams. One that has ended
+    /// immediately waits for the next datagram.
     pub(super) fn redial_for_replies(&mut self, closed: &Connection, now: Instant) {
-        if let Some(dialled) = closed.dialled().filter(|dialled| dialled.has_replies) {
-            self.dial(dialled.to, Lane::Main, now);
+        let has_lasted = now - closed.opened_at >= REDIAL_PAUSE;
+        if let Some(old) = closed.dialled().filter(|dialled| has_lasted && dialled.has_replies(now))
+            && let Some(token) = self.dial(old.to, Lane::Main, now)
+            && let Some(new) = self.connections.get_mut(&token).and_then(Connection::dialled_mut)
+        {
+            new.replied_at = new.replied_at.max(old.replied_at);
         }
     }
 
@@ -123,6 +128,7 @@ impl Worker {
         // The link may be merely slow, so the next poll gets more time.
         if let Some(dialled) = winner.dialled_mut() {
             dialled.round_trip = dialled.round_trip.max(now - loser.polled_at);
+            dialled.replied_at = dialled.replied_at.max(loser.dialled().and_then(|old| old.replied_at));
         }
     }
 
