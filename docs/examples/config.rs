@@ -9,9 +9,7 @@ use bruit::tokio::{Expect, Registers};
 pub(crate) type Config = BTreeMap<String, Vec<u8>>;
 
 fn parts(rows: &BTreeMap<String, Register>, prefix: &str) -> Config {
-    let part =
-        |(key, row): (&String, &Register)| Some((key.strip_prefix(prefix)?.to_owned(), row.value.clone()));
-    rows.iter().filter_map(part).collect()
+    rows.iter().filter_map(|(key, row)| Some((key.strip_prefix(prefix)?.into(), row.value.clone()))).collect()
 }
 
 /// Replaces the configuration, or with `None` restores the previous one. A concurrent change causes a conflict.
@@ -22,10 +20,8 @@ pub(crate) async fn change(registers: &Registers, new: Option<Config>) -> Result
 
     let mut writes: Vec<Write> = rows.keys().map(Write::delete).collect();
     writes.push(Write::put("config/head", "").expect(head));
-    for (directory, config) in [("old", parts(&rows, "config/now/")), ("now", new)] {
-        writes.extend(
-            config.into_iter().map(|(name, value)| Write::put(format!("config/{directory}/{name}"), value)),
-        );
+    for (prefix, config) in [("config/old/", parts(&rows, "config/now/")), ("config/now/", new)] {
+        writes.extend(config.into_iter().map(|(name, value)| Write::put(format!("{prefix}{name}"), value)));
     }
     registers.write(writes).await.map(drop)
 }

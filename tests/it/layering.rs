@@ -291,8 +291,8 @@ fn code(file: &Path) -> String {
 /// Returns the names of the `mod name;` declarations in `code`.
 fn modules(code: &str) -> impl Iterator<Item = &str> {
     code.lines().filter_map(|line| {
-        let (_, name) = line.strip_suffix(';')?.split_once("mod ")?;
-        Some(name)
+        let (visibility, name) = line.trim_start().strip_suffix(';')?.split_once("mod ")?;
+        (visibility.is_empty() || visibility.starts_with("pub")).then_some(name)
     })
 }
 

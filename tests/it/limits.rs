@@ -85,6 +85,7 @@ const COVERAGE: &[(&str, Coverage)] = &[
     ("store.quota_bytes", Test("error_of_a_rejected_write_names_the_exceeded_limit")),
     ("ROSTER_BYTES_MAX", Test("invalid_or_oversized_roster_is_rejected")),
     ("REGISTER_BYTES_MAX", Test("register_above_its_size_limit_is_refused")),
+    ("SHORT_REGISTER_BYTES", Test("short_write_does_not_overtake_a_long_one_to_its_key")),
     ("REGISTER_WATCHES_MAX", Test("repeated_command_reports_again_and_takes_no_further_room")),
     ("REGISTER_REQUESTS_MAX", Test("too_many_concurrent_register_requests_are_refused")),
     ("REGISTER_CAPACITY_MAX", Test("busy_member_gets_enlarged_rounds_and_more_capacity")),

@@ -162,7 +162,7 @@ fn large_messages_are_delivered_over_a_slow_link_with_a_short_queue() -> Checked
     let free_slots = Arc::new(AtomicUsize::new(QUEUED_FRAGMENTS_MAX));
     let left = Arc::clone(&free_slots);
     group.lan.sim.set_filter(Some(Filter::new(move |passing| {
-        let take = || left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        let take = || left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         passing.to != Some(Index(2)) || fragment(&passing.message).is_none() || take().is_ok()
     })));
 

@@ -74,6 +74,7 @@ fn members_follow_a_configuration() {
     assert_members_follow_the_configuration(0..1);
 }
 
+#[cfg(any(clippy, not(debug_assertions)))]
 #[test]
 #[ignore = "long"]
 fn members_follow_a_configuration_in_300_seeds() {

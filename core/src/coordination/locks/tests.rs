@@ -471,6 +471,30 @@ fn any_member_can_page_through_lock_list() {
 }
 
 #[test]
+fn concurrent_lists_each_get_their_own_page() {
+    let mut lan = cluster();
+    for name in ["a", "b", "c"] {
+        lan.lock(1, name);
+    }
+    lan.notices.clear();
+    for from in ["c", "a", "b"] {
+        lan.command(4, Command::ListLocks { from: from.into(), skip: 0 });
+    }
+    lan.run(20);
+
+    let page = |(_, notice): &(u64, Notice<'static>)| {
+        if let Notice::LockList { from, lines, .. } = notice {
+            Some((from.clone(), lines.len()))
+        } else {
+            None
+        }
+    };
+    let mut pages: Vec<_> = lan.notices.iter().filter_map(page).collect();
+    pages.sort();
+    assert_eq!(pages, [("a".into(), 3), ("b".into(), 2), ("c".into(), 1)]);
+}
+
+#[test]
 fn paging_skips_no_entries_when_the_last_listed_lock_is_released() {
     let mut lan = cluster();
     lan.lock(4, "a");

@@ -19,7 +19,7 @@ use super::env::{Env, RetryTimer};
 use super::message::{Digest, Message};
 use crate::api::action::Notice;
 use crate::api::error::{Field, Rejected};
-use crate::api::register::{Register, RegisterError, RegisterRequest, RegisterResponse};
+use crate::api::register::{Register, RegisterError, RegisterRequest, RegisterResponse, RegisterState};
 use crate::base::id::NodeId;
 use crate::base::limits::REGISTER_WATCHES_MAX;
 use crate::base::time::Time;
@@ -41,7 +41,8 @@ enum Reported {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 enum Stage {
-    Due,
+    /// A list is needed since this time.
+    Due(Time),
     Listing,
     Waiting(Wait),
 }
@@ -78,7 +79,7 @@ pub(super) struct Watches {
     by_prefix: BTreeMap<String, Watch>,
     /// Lists are sent one at a time, so further ones would only take the capacity of the application's requests.
     listing: Option<Listing>,
-    /// Whether the node cannot run requests during the current step.
+    /// Whether the node starts no list during the current step, because it is stopped or leaving.
     pub(super) is_suspended: bool,
 }
 
@@ -89,6 +90,16 @@ impl Watch {
         let reported = result.as_ref().map_or(Reported::Error, |rows| Reported::Snapshot(digest(rows)));
         if core::mem::replace(&mut self.reported, reported) != reported {
             env.out.notices.push(Notice::RegistersChanged { prefix: prefix.into(), result });
+        }
+    }
+
+    /// Reports an overload if the lists of other prefixes have delayed this one for a request timeout.
+    fn report_long_wait(&mut self, prefix: &str, env: &mut Env<'_>) {
+        if let Stage::Due(since) = self.stage
+            && let Some((leader, _)) = env.leader
+            && env.poll_deadline(since + env.request_timeout)
+        {
+            self.report(prefix, Err(RegisterError::Unavailable(RegisterState::Overloaded(leader))), env);
         }
     }
 
@@ -106,9 +117,9 @@ impl Watch {
                     Wait { digest, confirmed_at: env.now, confirmed_by: None, retry: RetryTimer::default() };
                 self.stage = Stage::Waiting(wait);
             }
-            (Stage::Listing, Reported::Nothing | Reported::Error) => self.stage = Stage::Due,
+            (Stage::Listing, Reported::Nothing | Reported::Error) => self.stage = Stage::Due(env.now),
             // The application has repeated its command during the list, and expects a later snapshot.
-            (Stage::Due | Stage::Waiting(_), _) => self.reported = Reported::Nothing,
+            (Stage::Due(_) | Stage::Waiting(_), _) => self.reported = Reported::Nothing,
         }
     }
 }
@@ -140,7 +151,7 @@ impl Watches {
         }
 
         self.by_prefix
-            .insert(prefix, Watch { stage: Stage::Due, reported: Reported::Nothing, pauses_until: now });
+            .insert(prefix, Watch { stage: Stage::Due(now), reported: Reported::Nothing, pauses_until: now });
         Ok(())
     }
 
@@ -157,7 +168,7 @@ impl Watches {
         let Stage::Waiting(wait) = &mut watch.stage else { return };
 
         if has_changed {
-            watch.stage = Stage::Due;
+            watch.stage = Stage::Due(env.now);
         } else if env.leader.is_some_and(|(leader, _)| leader == from) {
             *wait = Wait {
                 confirmed_at: env.now,
@@ -174,7 +185,7 @@ impl Watches {
         self.take_result(env);
         for (prefix, watch) in &mut self.by_prefix {
             watch.report(prefix, Err(reason.clone().into()), env);
-            watch.stage = Stage::Due;
+            watch.stage = Stage::Due(env.now);
         }
     }
 
@@ -189,8 +200,9 @@ impl Watches {
             if let Stage::Waiting(wait) = &mut watch.stage
                 && !wait.poll(prefix, env)
             {
-                watch.stage = Stage::Due;
+                watch.stage = Stage::Due(env.now);
             }
+            watch.report_long_wait(prefix, env);
         }
         self.listing.is_none() && self.start_list(client, env)
     }
@@ -213,7 +225,7 @@ impl Watches {
         if let Err(error) = &result {
             for (prefix, watch) in self.by_prefix.iter_mut().filter(|(prefix, _)| **prefix != listing.prefix)
             {
-                if matches!(watch.stage, Stage::Due) {
+                if matches!(watch.stage, Stage::Due(_)) {
                     watch.report(prefix, Err(error.clone()), env);
                 }
             }
@@ -225,7 +237,7 @@ impl Watches {
 
     /// Submits the list of the watch whose pause has ended first.
     fn start_list(&mut self, client: &mut Client, env: &mut Env<'_>) -> bool {
-        let due = self.by_prefix.iter_mut().filter(|(_, watch)| matches!(watch.stage, Stage::Due));
+        let due = self.by_prefix.iter_mut().filter(|(_, watch)| matches!(watch.stage, Stage::Due(_)));
         let first = due.min_by_key(|(_, watch)| watch.pauses_until);
         let Some((prefix, watch)) = first.filter(|(_, watch)| env.poll_deadline(watch.pauses_until)) else {
             return false;

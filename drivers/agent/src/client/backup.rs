@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, Cursor, Read};
 use std::path::Path;
 
-use bruit::core::limits::{KEY_BYTES_MAX, WRITE_BYTES_MAX};
+use bruit::core::limits::{KEY_BYTES_MAX, REGISTER_BYTES_MAX, WRITE_BYTES_MAX};
 use bruit::internal::text::decode;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -131,7 +131,11 @@ impl Backup {
 
         let len = value.to_vec().ok_or("the value is not hexadecimal")?.len();
         let bytes = Target::Kv.entry_bytes(&key, Some(&value));
-        if key.len() > KEY_BYTES_MAX || bytes > WRITE_BYTES_MAX {
+        let bytes_max = match self.limit.target {
+            Target::Kv => WRITE_BYTES_MAX,
+            Target::Registers => REGISTER_BYTES_MAX,
+        };
+        if key.len() > KEY_BYTES_MAX || bytes > bytes_max {
             return Err(format!(
                 "key or value too long: the key is {} bytes and the value is {len} bytes",
                 key.len()

@@ -65,18 +65,19 @@ fn alert_rules_and_the_reference_name_existing_metrics() {
     let _schedule = KillOnDrop(schedule.spawn().expect("it starts"));
 
     let has_schedule = |metrics: &BTreeMap<String, u64>| metrics.contains_key("schedule_next_seconds");
-    let metrics = wait_until("the schedule's metrics", || Some(scrape(&agent)).filter(has_schedule));
+    wait_until("the schedule's metrics", || Some(scrape(&agent)).filter(has_schedule));
     let page = std::fs::read_to_string(format!("{DOCS}/operations.md")).expect("read");
 
-    let tokens =
-        page.lines().filter(|line| line.contains("expr:")).flat_map(|line| line.split([' ', '(', ')', '[']));
+    let tokens = page
+        .lines()
+        .filter(|line| line.contains("expr:"))
+        .flat_map(|line| line.split([' ', '(', ')', '[', '{']));
     let names: Vec<_> = tokens.filter_map(|token| token.strip_prefix("bruit_")).collect();
     assert!(!names.is_empty());
-    assert_eq!(names.iter().find(|name| !metrics.contains_key(**name)), None);
 
     // A labelled metric can have no sample, but it always has a type.
     let exported = agent.cli_ok(&["stats", "--format", "prometheus"]);
-    for name in documented_names("Metrics", 0) {
+    for name in names.into_iter().map(str::to_owned).chain(documented_names("Metrics", 0)) {
         let has_type = |suffix: &str| exported.contains(&format!("# TYPE bruit_{name}{suffix} "));
         assert!(has_type("") || has_type("_total"), "the agent has no metric {name}");
     }

@@ -29,7 +29,7 @@ impl Client {
 
     fn with_codes(agent: &Agent) -> Self {
         let mut client = Self::connect(&agent.control);
-        assert_eq!(client.request(r#"{"do":"hello"}"#)["ok"]["hello"]["protocol"], 3);
+        assert_eq!(client.request(r#"{"do":"hello"}"#)["ok"]["hello"]["protocol"], 4);
         client
     }
 

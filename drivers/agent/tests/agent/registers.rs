@@ -149,8 +149,11 @@ fn a_backup_with_an_oversized_entry_imports_nothing() {
         json!({ "key": "a", "value": "" }),
         json!({ "key": "b", "value": "x".repeat(65 << 10) })
     );
-    assert_outcome(&import(&agent, dir.path(), &backup, &[]), 3, "key \"b\"");
+    assert_outcome(&import(&agent, dir.path(), &backup, &[]), 3, "line 2: key or value too long");
     assert_outcome(&register(&agent, "list"), 0, "none");
+
+    let longest = json!({ "key": "b", "value": "x".repeat(64 << 10) }).to_string();
+    assert_outcome(&import(&agent, dir.path(), &longest, &[]), 0, "1 key");
 }
 
 #[test]

@@ -45,7 +45,6 @@ impl Standbys {
             Notice::QuorumState { .. }
             | Notice::Roster { .. }
             | Notice::RegistersReplaced { .. }
-            | Notice::RegistersChanged { .. }
             | Notice::RegisterState(RegisterState::NeedsRecovery(_)) => self.disturbed_at = now,
             Notice::Lock { name, state } => {
                 let Some(since) = self.requests.get_mut(&**name) else { return };

@@ -53,7 +53,7 @@ impl QueueLimits {
         self.bytes
     }
 
-    /// Returns the bytes that a notice takes. Only broadcasts, queries and responses take any, because other
+    /// Returns the bytes that a notice takes. Only broadcasts, queries, responses and snapshots take any, because other
     /// members control their size.
     #[must_use]
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other notices are short")]
@@ -63,6 +63,9 @@ impl QueueLimits {
             Notice::Delivered { topic, payload, .. } => topic.len() + payload.len() + overhead,
             Notice::Query { name, payload, .. } => name.len() + payload.len(),
             Notice::Response { reply, .. } => reply.bytes(),
+            Notice::RegistersChanged { result: Ok(rows), .. } => {
+                rows.iter().map(|(key, register)| key.len() + register.value.len()).sum()
+            }
             _ => 0,
         }
     }

@@ -402,8 +402,8 @@ impl Model for World {
     fn actions(&self, state: &State, actions: &mut Vec<Self::Action>) {
         let Budget { commands, repeats, delays, successors, ticks } = state.budget;
         let mut steps = vec![Step::Acknowledge];
-        for member in 0..self.members.len() {
-            let is_active = state.requests[member].is_some();
+        for (member, request) in state.requests[..self.members.len()].iter().enumerate() {
+            let is_active = request.is_some();
             if commands > 0 {
                 steps.push(Step::Lock(member));
             }
