@@ -29,8 +29,8 @@ impl Random {
     #[must_use]
     pub fn new(seed: u64, purpose: u64, number: u64) -> Self {
         let mut key = [0; 32];
-        for (lane, chunk) in (0_u64..).zip(key.chunks_exact_mut(8)) {
-            chunk.copy_from_slice(&mix(mix(seed, purpose), mix(number, lane)).to_le_bytes());
+        for (lane, chunk) in (0_u64..).zip(key.as_chunks_mut::<8>().0) {
+            *chunk = mix(mix(seed, purpose), mix(number, lane)).to_le_bytes();
         }
         Self::from_seed(key)
     }
@@ -112,8 +112,8 @@ impl Random {
     /// Returns 32 random bytes to seed a node's generator.
     pub fn seed(&mut self) -> [u8; 32] {
         let mut seed = [0; 32];
-        for chunk in seed.chunks_exact_mut(8) {
-            chunk.copy_from_slice(&self.next_u64().to_le_bytes());
+        for chunk in seed.as_chunks_mut::<8>().0 {
+            *chunk = self.next_u64().to_le_bytes();
         }
         seed
     }

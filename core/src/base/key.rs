@@ -235,8 +235,8 @@ mod tests {
             assert_eq!(key.as_str(), text);
             assert!(KeyRef::from(text).equivalent(key));
 
-            let bytes = postcard::to_allocvec(key).expect("serialisation succeeds");
-            assert_eq!(bytes, postcard::to_allocvec(text).expect("serialisation succeeds"));
+            let bytes = postcard::to_vec(key).expect("serialisation succeeds");
+            assert_eq!(bytes, postcard::to_vec(text).expect("serialisation succeeds"));
             assert_eq!(postcard::from_bytes::<Key>(&bytes).expect("the encoding is valid"), *key);
         }
 

@@ -172,7 +172,7 @@ pub struct State {
     pub more: bool,
     /// The ranges below `top` that the sender cannot supply, in ascending order. With [`Purpose::Ask`], the
     /// ranges that the sender has not received.
-    pub gaps: SmallVec<[(u64, u64); 4]>,
+    pub gaps: SmallVec<(u64, u64), 4>,
 }
 
 /// Requests broadcasts. The receiver sends the broadcasts that it has, and reports the rest in [`States`]

@@ -27,7 +27,7 @@ impl Founders {
 
     /// Decodes the value of an extension.
     pub(crate) fn read(value: &[u8]) -> Self {
-        let prefixes = value.chunks_exact(FOUNDER_BYTES).take(Self::MAX);
+        let prefixes = value.as_chunks::<FOUNDER_BYTES>().0.iter().take(Self::MAX);
         Self { boot_prefixes: prefixes.flatten().copied().collect() }
     }
 
@@ -36,13 +36,17 @@ impl Founders {
     }
 
     pub(crate) fn lists(&self, boot: u64) -> bool {
-        self.boot_prefixes.chunks_exact(FOUNDER_BYTES).any(|prefix| boot.to_le_bytes().starts_with(prefix))
+        self.boot_prefixes
+            .as_chunks::<FOUNDER_BYTES>()
+            .0
+            .iter()
+            .any(|prefix| boot.to_le_bytes().starts_with(prefix))
     }
 
     pub(crate) fn intersects(&self, other: &Self) -> bool {
         let is_listed =
-            |prefix| other.boot_prefixes.chunks_exact(FOUNDER_BYTES).any(|listed| listed == prefix);
-        self.boot_prefixes.chunks_exact(FOUNDER_BYTES).any(is_listed)
+            |prefix| other.boot_prefixes.as_chunks::<FOUNDER_BYTES>().0.iter().any(|listed| listed == prefix);
+        self.boot_prefixes.as_chunks::<FOUNDER_BYTES>().0.iter().any(is_listed)
     }
 
     pub(crate) fn append_to(&self, record: &mut Vec<u8>) {

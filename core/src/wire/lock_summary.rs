@@ -189,7 +189,7 @@ impl LockSummary {
             [SPARSE_FORMAT, entries @ ..] | [SATURATED_FORMAT, _, entries @ ..]
                 if entries.len().is_multiple_of(SPARSE_ENTRY_BYTES) =>
             {
-                for entry in entries.chunks_exact(SPARSE_ENTRY_BYTES) {
+                for entry in entries.as_chunks::<SPARSE_ENTRY_BYTES>().0 {
                     add(u16::from_le_bytes([entry[0], entry[1]]), entry[2])?;
                 }
             }

@@ -58,7 +58,7 @@ impl<'a> Frontiers<'a> {
 
     /// Iterates over the map versions.
     pub fn iter(self) -> impl Iterator<Item = MapVersion> + 'a {
-        self.bytes.chunks_exact(MAP_VERSION_BYTES).map(|chunk| {
+        self.bytes.as_chunks::<MAP_VERSION_BYTES>().0.iter().map(|chunk| {
             let [owner, epoch, version, sum] = read_u64s(chunk);
             MapVersion { owner: NodeId(owner), epoch, version, sum }
         })
@@ -89,7 +89,7 @@ impl<'a> Pull<'a> {
 
     /// Iterates over the positions.
     pub fn iter(self) -> impl Iterator<Item = Position> + 'a {
-        self.bytes.chunks_exact(PULL_BYTES).map(|chunk| {
+        self.bytes.as_chunks::<PULL_BYTES>().0.iter().map(|chunk| {
             let [owner, epoch, floor, from] = read_u64s(chunk);
             Position { owner: NodeId(owner), epoch, floor, from }
         })

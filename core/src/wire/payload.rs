@@ -115,8 +115,8 @@ mod tests {
 
         for (payload, id) in payloads.into_iter().zip([broadcast, write]) {
             assert_eq!((payload.issued_by(), MessageId::from(payload)), ((NodeId(1), 7), id));
-            let bytes = postcard::to_allocvec(&payload).expect("serialisation succeeds");
-            assert_eq!(bytes, postcard::to_allocvec(&id).expect("serialisation succeeds"));
+            let bytes = postcard::to_vec(&payload).expect("serialisation succeeds");
+            assert_eq!(bytes, postcard::to_vec(&id).expect("serialisation succeeds"));
         }
     }
 }

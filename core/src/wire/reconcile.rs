@@ -169,7 +169,7 @@ impl<'a> Compare<'a> {
 
     /// Iterates over the ranges, each with the fingerprints of its sub-ranges.
     pub fn ranges(self) -> impl Iterator<Item = (KeyRange, [u64; SUB_RANGES])> + 'a {
-        self.bytes.chunks_exact(COMPARE_RANGE_BYTES).map(|chunk| {
+        self.bytes.as_chunks::<COMPARE_RANGE_BYTES>().0.iter().map(|chunk| {
             let mut reader = Reader::new(chunk);
             let range = KeyRange::read(&mut reader).expect(VALIDATED);
             (range, core::array::from_fn(|_| reader.u64().expect(VALIDATED)))
@@ -188,7 +188,7 @@ pub struct RangeItems<'a> {
 impl<'a> RangeItems<'a> {
     /// Iterates over the id and fingerprint of each of the sender's items in the range.
     pub fn iter(self) -> impl Iterator<Item = (NodeId, u64)> + 'a {
-        self.bytes.chunks_exact(ITEM_BYTES).map(|chunk| {
+        self.bytes.as_chunks::<ITEM_BYTES>().0.iter().map(|chunk| {
             let mut reader = Reader::new(chunk);
             (reader.id().expect(VALIDATED), reader.u64().expect(VALIDATED))
         })
@@ -226,7 +226,7 @@ impl<'a> Want<'a> {
 
     /// Iterates over the ids of the requested items.
     pub fn ids(self) -> impl Iterator<Item = NodeId> + 'a {
-        self.bytes.chunks_exact(8).map(|chunk| Reader::new(chunk).id().expect(VALIDATED))
+        self.bytes.as_chunks::<8>().0.iter().map(|chunk| Reader::new(chunk).id().expect(VALIDATED))
     }
 }
 

@@ -1,7 +1,5 @@
 //! The sizes of headers, messages and fields in bytes, with compile-time checks that messages fit the minimum
 //! MTU (rule G6).
-#![allow(dead_code, reason = "Rust 1.88 does not count a use in a constant assertion")]
-
 use crate::base::limits::{
     CLUSTER_BYTES_MAX, EXTENSION_BYTES_MAX, FRAGMENT_BYTES, META_BYTES_MAX, MTU_MIN, NAME_BYTES_MAX,
     QUERY_BYTES_MAX, TAGS_BYTES_MAX, ZONE_BYTES_MAX,

@@ -54,7 +54,7 @@ fn header() -> Header {
 }
 
 const RECORD: &str = "0201000000000000 0403000000000000 05000000 0403000000000000 0200 0706000000000000 0908000000000000 00000000 0a000000 \
-    01 01 bd 04 581b 0a000001 05 7765622d31 02 6575 0100 6d 04 016b0176 00 06 02 18dc";
+    01 01 bd 04 581b 0a000001 05 7765622d31 02 6575 0100 6d 04 016b0176 00 06 03 18dc02";
 
 #[test]
 fn record_matches_golden_bytes() {
@@ -135,11 +135,11 @@ fn check_membership(golden: &mut GoldenChecker) {
     golden.check(Nack { seq: 1 }, "nack 1", "04 0400 01000000");
     golden.check(RelayedAck { seq: 1, author: NodeId(2), incarnation, via: NodeId::NOBODY }, "relayed-ack 1 of n2@1.0+2", "05 1800 01000000 0200000000000000 0100000000000000 02000000");
 
-    golden.check(Alive(record), "alive n258@772.0+5", &format!("06 5600 {RECORD}"));
+    golden.check(Alive(record), "alive n258@772.0+5", &format!("06 5700 {RECORD}"));
     golden.check(verdict, "left n3@1.0+2 by n5 (removed)", "07 2100 0300000000000000 0100000000000000 02000000 83 04000000 0500000000000000");
     golden.check(Accused { incarnation, state: MemberState::Down, removed: false, boot: 6 }, "accused down@1.0+2", "08 1500 0100000000000000 02000000 02 0600000000000000");
 
-    golden.check(Join { cookie: 1, cluster: "c", record }, "join n258@772.0+5", &format!("09 6000 0100000000000000 01 63 {RECORD}"));
+    golden.check(Join { cookie: 1, cluster: "c", record }, "join n258@772.0+5", &format!("09 6100 0100000000000000 01 63 {RECORD}"));
     let echo = |name| JoinEcho { cookie: 1, seen: addr, name };
     golden.check(echo(NameState::Unknown), "join-echo to [fd00::1]:9: unknown", &format!("0a 1c00 0100000000000000 {ADDR} 40"));
     golden.check(echo(NameState::NotJoined), "join-echo to [fd00::1]:9: not joined", &format!("0a 1c00 0100000000000000 {ADDR} 41"));
@@ -204,7 +204,7 @@ fn check_broadcast(golden: &mut GoldenChecker) {
     golden.check(Receipt { latest: 7, missing: 0x102 }, "receipt 7", "b1 0700 07000000 02 0201");
 
     let mut bytes = Vec::new();
-    let gaps = SmallVec::from_slice(&[(4, 4)]);
+    let gaps = SmallVec::from([(4, 4)]);
     State { origin: id.origin, epoch: id.epoch, before: 1, low: 3, top: 5, idle: 6, from: 0, more: true, gaps }.put(&mut bytes);
     const STATE: &str = "0100000000000000 0200000000000000 0100000000000000 0300000000000000 0500000000000000 06000000 81 0400000000000000 0400000000000000";
     golden.check(States::of(Purpose::Tell, &bytes), "states n1:2:5", &format!("42 3e00 00 {STATE}"));

@@ -6,7 +6,7 @@
 #
 # Every option of `bruit agent` can be set with an environment variable, such as BRUIT_JOIN or BRUIT_ADVERTISE.
 
-FROM rust:1-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 # The cryptography of TLS is written in C.
 RUN apt-get update && apt-get install --yes --no-install-recommends musl-tools
 WORKDIR /src

@@ -47,9 +47,9 @@ pub(crate) struct OpenRequest {
     pub(crate) vote_request: VoteRequest,
     /// The time of the first transmission.
     pub(crate) sent: Time,
-    pub(crate) granted: SmallVec<[NodeId; 4]>,
+    pub(crate) granted: SmallVec<NodeId, 4>,
     /// The voters that have refused the latest transmission, and how long they must keep refusing.
-    pub(crate) refused: SmallVec<[(NodeId, Duration); 2]>,
+    pub(crate) refused: SmallVec<(NodeId, Duration), 2>,
 }
 
 /// The state of a candidate or leader.
@@ -105,7 +105,7 @@ impl OpenRequest {
 
     /// Returns the time until a majority may agree, or `None` if too few voters have responded.
     pub(crate) fn time_until_majority(&self, majority: usize) -> Option<Duration> {
-        let mut waits: SmallVec<[Duration; 8]> = self.refused.iter().map(|(_, wait)| *wait).collect();
+        let mut waits: SmallVec<Duration, 8> = self.refused.iter().map(|(_, wait)| *wait).collect();
         waits.sort_unstable();
         waits.get(majority.checked_sub(self.granted.len() + 1)?).copied()
     }

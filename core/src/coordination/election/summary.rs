@@ -249,11 +249,11 @@ pub(super) struct SummaryPublisher {
     /// The encoded summary. Empty until the lock table has supplied one.
     summary: Vec<u8>,
     version: u64,
-    cookies: SmallVec<[(NodeId, u64); 4]>,
+    cookies: SmallVec<(NodeId, u64), 4>,
     /// Whether the summary or a cookie has changed since the last renewal was sent.
     has_changed: bool,
     /// The renewals that are waiting for a majority, oldest first, as (ticket, summary version).
-    in_flight: SmallVec<[(u64, u64); 2]>,
+    in_flight: SmallVec<(u64, u64), 2>,
     /// The greatest summary version that a majority of the voters has acknowledged.
     acknowledged: u64,
 }

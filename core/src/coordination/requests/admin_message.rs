@@ -264,11 +264,11 @@ fn read_report(reader: &mut Reader<'_>) -> Result<RegisterReport, DecodeError> {
         let has = |flag| flags & flag != 0;
         Ok(ReplicaStatus {
             id,
-            version: Some(version(reader)?).filter(|_| has(HAS_VERSION)),
+            version: has(HAS_VERSION).then_some(version(reader)?),
             is_admitted: has(IS_ADMITTED),
             has_disk: has(HAS_DISK),
             is_foreign: has(IS_FOREIGN),
-            history: Some(reader.u32()?).filter(|_| has(HAS_HISTORY)),
+            history: has(HAS_HISTORY).then_some(reader.u32()?),
         })
     })?;
 

@@ -103,7 +103,7 @@ impl Participant {
     /// Decodes a record. Returns `None` if its format is unknown or it was not written by the process `boot`.
     fn decode(id: NodeId, state: MemberState, boot: u64, bytes: &[u8]) -> Option<Self> {
         let rest = bytes.strip_prefix(&[FORMAT])?.strip_prefix(&boot.to_be_bytes())?;
-        let mut numbers = rest.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
+        let mut numbers = rest.as_chunks::<2>().0.iter().map(|pair| u16::from_be_bytes(*pair));
         let count = numbers.next().filter(|count| (1..=SHARDS_MAX).contains(&usize::from(*count)))?;
 
         let mut record =
@@ -135,7 +135,7 @@ impl Record {
 }
 
 fn decode_extension(record: &[u8]) -> Option<Extension> {
-    let entries = record.get(HEADER_BYTES..)?.chunks_exact(2);
+    let entries = record.get(HEADER_BYTES..)?.as_chunks::<2>().0.iter();
     Extension::decode(entries.filter(|pair| pair[0] == EXTENSION_MARK).map(|pair| pair[1]))
 }
 

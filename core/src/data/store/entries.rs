@@ -63,8 +63,8 @@ impl Entry {
         let value = self.value.as_deref().map_or(0, hash64);
         let words = [self.version, self.stamp, hash64(key.as_bytes()), value, self.value.is_some().into()];
         let mut bytes = [0; 40];
-        for (chunk, word) in bytes.chunks_exact_mut(8).zip(words) {
-            chunk.copy_from_slice(&word.to_le_bytes());
+        for (chunk, word) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(words) {
+            *chunk = word.to_le_bytes();
         }
         hash64(&bytes)
     }

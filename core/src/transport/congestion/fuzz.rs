@@ -22,7 +22,7 @@ const RECOVERY_TIME: Duration = Duration::from_secs(60);
 /// Panics if an invariant is violated, or if the path does not reopen once its link works.
 pub fn fuzz_path(bytes: &[u8]) {
     let mut sender = Sender::default();
-    for step in bytes.chunks_exact(3).take(STEPS_MAX) {
+    for step in bytes.as_chunks::<3>().0.iter().take(STEPS_MAX) {
         sender.step(step[0], step[1], step[2]);
         sender.path.check();
     }

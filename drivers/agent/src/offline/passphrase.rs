@@ -26,7 +26,7 @@ pub(crate) fn read() -> Result<Zeroizing<String>, Failure> {
         let mut text = Zeroizing::new(String::with_capacity(PIPED_BYTES_MAX.into()));
         stdin().take(PIPED_BYTES_MAX.into()).read_to_string(&mut text).map_err(failed)?;
 
-        let mut next = Zeroizing::new([b'\n']);
+        let mut next = Zeroizing::new(*b"\n");
         if !text.contains('\n')
             && stdin().read(&mut *next).map_err(failed)? > 0
             && !b"\r\n".contains(&next[0])

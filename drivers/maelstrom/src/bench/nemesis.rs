@@ -92,8 +92,8 @@ impl DropMatrix {
         let majority = count / 2 + 1;
         let mut drop_matrix = Self(vec![vec![true; count]; count]);
         let mut degrees = vec![1; count];
-        for node in 0..count {
-            drop_matrix.0[node][node] = false;
+        for (node, row) in drop_matrix.0.iter_mut().enumerate() {
+            row[node] = false;
         }
 
         loop {

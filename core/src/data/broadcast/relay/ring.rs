@@ -159,10 +159,10 @@ impl Ring {
 
     fn compute_parts(&self, arc: RingArc, split: Split) -> Vec<Part> {
         let positions = [Some(self.local_position), split.excluded_position].into_iter().flatten();
-        let mut excluded: SmallVec<[u64; 2]> = positions.filter(|position| arc.contains(*position)).collect();
+        let mut excluded: SmallVec<u64, 2> = positions.filter(|position| arc.contains(*position)).collect();
         excluded.sort_unstable();
 
-        let mut sides = SmallVec::<[Part; 3]>::new();
+        let mut sides = SmallVec::<Part, 3>::new();
         let mut first = Some(arc.first);
         for position in excluded {
             if let Some(begin) = first.filter(|begin| *begin < position) {

@@ -17,7 +17,7 @@ pub(crate) const ATTEMPTS_WITHOUT_ORIGIN: u8 = 3;
 pub(super) struct Sources {
     origin: NodeId,
     /// The most recent one is last.
-    members: SmallVec<[NodeId; SOURCES_MAX]>,
+    members: SmallVec<NodeId, SOURCES_MAX>,
     /// Whether the origin's stream was arriving through delegates at the time of the last choice.
     spares_origin: bool,
 }

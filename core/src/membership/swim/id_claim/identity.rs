@@ -185,7 +185,7 @@ pub(in crate::membership::swim) struct Identity {
     self_challenge: Option<SelfChallenge>,
     /// The recent duplicate processes, oldest first, each with how often it made this process raise its
     /// epoch.
-    duplicates: SmallVec<[Duplicate; DUPLICATES_MAX]>,
+    duplicates: SmallVec<Duplicate, DUPLICATES_MAX>,
 }
 
 impl Identity {

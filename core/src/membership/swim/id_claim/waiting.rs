@@ -33,9 +33,9 @@ pub(in crate::membership::swim) struct Waiting {
     /// The time of the last report about the holder.
     last_report: Time,
     /// The join targets that have reported the id as unknown.
-    reported_unknown: SmallVec<[SocketAddr; 4]>,
+    reported_unknown: SmallVec<SocketAddr, 4>,
     /// The join targets that have reported that they have not joined a cluster yet.
-    not_joined: SmallVec<[SocketAddr; 4]>,
+    not_joined: SmallVec<SocketAddr, 4>,
     /// Whether the application has been notified that the id is in use.
     is_notified: bool,
     challenge: Option<HolderChallenge>,

@@ -262,7 +262,7 @@ fn cloned_table_serialises_like_original_after_same_changes() {
             }
         }
 
-        let bytes = |table: &Table| postcard::to_allocvec(table).expect("the state is serialisable");
+        let bytes = |table: &Table| postcard::to_vec(table).expect("the state is serialisable");
         assert_eq!(bytes(&table), bytes(&clone), "round {round}");
     }
 }

@@ -509,7 +509,7 @@ fn config_mismatch_notice_names_the_setting() {
 fn deserialised_node_behaves_like_original() {
     let mut lan = Lan::new(5);
     lan.run(1_537);
-    let bytes = postcard::to_allocvec(&lan.nodes[&2]).expect("the state is serialisable");
+    let bytes = postcard::to_vec(&lan.nodes[&2]).expect("the state is serialisable");
     let resumed: Node = postcard::from_bytes(&bytes).expect("the bytes were just encoded");
 
     let mut restored = Lan::new(5);

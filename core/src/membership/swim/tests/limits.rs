@@ -92,8 +92,8 @@ fn record_with_extensions_above_limit_is_undecodable() {
     let local = table(&lan, 1).get(NodeId(1)).expect("a node knows itself");
     let record = local.record(&mut buffer).expect("the local entry has a record");
     let error = |total: usize| {
-        // The record already ends with a capability extension of four bytes.
-        let len = total - 4;
+        // The record already ends with a capability extension of five bytes.
+        let len = total - 5;
         let header = [200, u8::try_from(len - 2).expect("the length fits in a byte")];
         Record::read(&[record.bytes(), &header, &vec![0; len - 2]].concat()).err()
     };

@@ -446,7 +446,7 @@ fn fuzz_view(round: u64) -> Result<(), String> {
                 if let Some(node) = lan.nodes.remove(&key) {
                     log.push(std::format!("{} {key} sleeps", lan.now));
                     lan.run([3_000, 40_000, 700_000][rng.below(3)]);
-                    let bytes = postcard::to_allocvec(&node).expect("the state is serialisable");
+                    let bytes = postcard::to_vec(&node).expect("the state is serialisable");
                     lan.nodes.insert(key, postcard::from_bytes(&bytes).expect("the bytes were just encoded"));
                     lan.event(
                         key,

@@ -175,7 +175,7 @@ fn missing_shared_key_is_reported_on_both_sides() {
 #[test]
 fn deserialised_node_sends_nothing_until_keys_are_restored() {
     let mut lan = encrypted_cluster(2, &[1]);
-    let bytes = postcard::to_allocvec(&lan.nodes[&2]).expect("serialisation succeeds");
+    let bytes = postcard::to_vec(&lan.nodes[&2]).expect("serialisation succeeds");
     let mut node: Node = postcard::from_bytes(&bytes).expect("a valid encoding");
 
     let is_sent = |action: &Action<'_>| matches!(action, Action::Send { .. });
@@ -201,9 +201,8 @@ fn keys_never_appear_in_debug_output_errors_or_serialised_state() {
     }
 
     let holds_key = |held: &[u8]| held.windows(bytes.len()).any(|window| window == bytes);
-    assert!(!holds_key(&postcard::to_allocvec(&lan.nodes[&1]).expect("serialisation succeeds")));
-    let command =
-        postcard::to_allocvec(&Command::SetKeyring(keyring(&[200]))).expect("serialisation succeeds");
+    assert!(!holds_key(&postcard::to_vec(&lan.nodes[&1]).expect("serialisation succeeds")));
+    let command = postcard::to_vec(&Command::SetKeyring(keyring(&[200]))).expect("serialisation succeeds");
     assert!(!holds_key(&command));
 }
 

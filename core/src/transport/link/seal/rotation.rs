@@ -168,7 +168,7 @@ mod tests {
             let count = u32::try_from(old.len()).expect("the list is short");
             numbers.extend([*new, 60, count].into_iter().chain(old.iter().copied()));
         }
-        postcard::from_bytes(&postcard::to_allocvec(&numbers).expect("serialisation succeeds"))
+        postcard::from_bytes(&postcard::to_vec(&numbers).expect("serialisation succeeds"))
             .expect("the keyring is valid")
     }
 

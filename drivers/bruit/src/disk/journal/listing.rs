@@ -169,7 +169,7 @@ mod tests {
     fn commands_recorded_by_version_0_1_0_are_still_decoded() {
         let encode = |command| {
             let record = (Time::ZERO, EventRecord::Command(Cow::Owned(command)));
-            postcard::to_allocvec(&record).expect("serialised")
+            postcard::to_vec(&record).expect("serialised")
         };
 
         let mut body = encode(Command::SetPriority(7));
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn unknown_event_is_listed_with_its_time() {
-        let body = postcard::to_allocvec(&(Time::from_secs(3), EventRecord::Tick)).expect("serialised");
+        let body = postcard::to_vec(&(Time::from_secs(3), EventRecord::Tick)).expect("serialised");
         assert_eq!(entry(1, 1, &body, "0.1.1").event, Some(Event::Tick));
 
         let (kind, time) = body.split_last().expect("a kind");

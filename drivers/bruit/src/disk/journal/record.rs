@@ -241,7 +241,7 @@ mod tests {
         let addr = "[fe80::1%3]:7569".parse().expect("the address is valid");
         let event = Event::Command(Command::Discovery(Discovery::Found(vec![addr])));
 
-        let bytes = postcard::to_allocvec(&EventRecord::of(&event)).expect("the record can be encoded");
+        let bytes = postcard::to_vec(&EventRecord::of(&event)).expect("the record can be encoded");
         let record: EventRecord<'_> = postcard::from_bytes(&bytes).expect("the record can be decoded");
         assert_eq!(record.into_event(), event);
     }

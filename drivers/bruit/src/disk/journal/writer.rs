@@ -100,8 +100,9 @@ impl Journal {
     pub fn begin(&mut self, event: &Event<'_>, now: Time) {
         self.frame.clear();
         self.frame.resize(FRAME_HEADER_BYTES, 0);
-        let frame = std::mem::take(&mut self.frame);
-        self.frame = postcard::to_extend(&(now, EventRecord::of(event)), frame).unwrap_or_default();
+        if postcard::to_extend(&(now, EventRecord::of(event)), &mut self.frame).is_err() {
+            self.frame.clear();
+        }
     }
 
     /// Adds the hash of the node's actions to the record and writes it. `node` is the node after the event.
@@ -241,7 +242,7 @@ fn open_segment(dir: &Path, segment: u32, head: &Head, node: &Node) -> Result<(P
     let path = dir.join(file_name(segment));
     let mut bytes = MAGIC.to_vec();
     bytes.extend_from_slice(&FORMAT.to_le_bytes());
-    let head = postcard::to_allocvec(&head.with_scope()).map_err(|_| JournalError::Encode(path.clone()))?;
+    let head = postcard::to_vec(&head.with_scope()).map_err(|_| JournalError::Encode(path.clone()))?;
     push_frame(&mut bytes, &head);
     push_frame(&mut bytes, &node.to_bytes());
 

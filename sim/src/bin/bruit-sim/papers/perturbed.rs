@@ -201,8 +201,8 @@ fn measure(seed: u64, members: u32, rate: u32, seconds: usize, broadcast: &Broad
     let start = sim.now();
     let healthy = members - perturbed;
     for second in 0..seconds {
-        for (number, member) in (healthy..members).map(Index).enumerate() {
-            if schedule.0[number][second] {
+        for (member, is_paused) in (healthy..members).map(Index).zip(&schedule.0) {
+            if is_paused[second] {
                 sim.pause(member).expect(NO_CHECKS);
             } else {
                 sim.resume(member, Release::InboxFirst).expect(NO_CHECKS);

@@ -382,8 +382,8 @@ mod tests {
         let mut local = Participant(vec![(0, vec![0; KEYS]); 4]);
         let other = local.clone();
         for (owner, count) in [(0, 60), (1, 50), (2, 10)] {
-            for key in 0..count {
-                local.0[owner].1[key] = key as u64 + 1;
+            for (slot, version) in local.0[owner].1[..count].iter_mut().zip(1..) {
+                *slot = version;
             }
             local.0[owner].0 = count as u64;
         }

@@ -74,7 +74,7 @@ impl World {
             state.is_overstated = reading.ticks.saturating_sub(stamp.ticks) > state.now - state.stopped_at;
         }
 
-        state.stamp = Some(reading).filter(|_| self.0 == Some(Flaw::StampPrecedesStop));
+        state.stamp = (self.0 == Some(Flaw::StampPrecedesStop)).then_some(reading);
         Some(())
     }
 }
