@@ -26,7 +26,7 @@ const COMMAND_TIPS: [(&str, &str); 16] = [
     ("operator", VOTERS_TIP),
     ("raft", VOTERS_TIP),
     ("backup", BACKUP_TIP),
-    ("restore", BACKUP_TIP),
+    ("restore", RESTORE_TIP),
 ];
 
 const BROADCAST_TIP: &str = "`bruit broadcast TEXT` sends a message to all members";
@@ -34,7 +34,10 @@ const REACHABILITY_TIP: &str = "`bruit broadcast --report 10s TEXT` reports whic
 const MEMBERS_TIP: &str = "`bruit members` lists the members with their tags";
 const VOTERS_TIP: &str =
     "`bruit roster` shows and replaces the voters, and `bruit status` shows their status";
-const BACKUP_TIP: &str = "`bruit kv export` prints a backup, and `bruit kv import` restores it";
+const BACKUP_TIP: &str =
+    "`bruit register export` prints a backup of the registers, and `bruit kv export` one of the KV store";
+const RESTORE_TIP: &str =
+    "`bruit register import` restores a backup of the registers, and `bruit kv import` one of the KV store";
 
 /// Tips for the options of other tools. Each entry has a command, an option, and a tip that names bruit's
 /// equivalent.
@@ -106,6 +109,17 @@ mod tests {
 
         let text = with_tip(Cli::try_parse_from(["bruit", "membrs"]).expect_err("unknown"), &[]).to_string();
         assert!(text.contains("'members'"), "{text}");
+    }
+
+    #[test]
+    fn backup_and_restore_tips_name_the_registers_and_the_kv_store() {
+        for (arg, verb) in [("backup", "export"), ("restore", "import")] {
+            let error = Cli::try_parse_from(["bruit", arg]).expect_err("the command is unknown");
+            let text = with_tip(error, &[]).to_string();
+            for store in ["register", "kv"] {
+                assert!(text.contains(&format!("`bruit {store} {verb}`")), "{text}");
+            }
+        }
     }
 
     #[test]
