@@ -1,7 +1,9 @@
 // The map has a row for each member: its view of every member, whether it leads, its shards, and its messages, keys and locks.
 
-/** The latest response of the simulator. */
-let frame;
+/** The latest response of the simulator, or null if no run is open. */
+let frame = null;
+/** The messages, keys and locks of that frame, from `columnsOf`. */
+let columns = [];
 let chosen = 0;
 /** For draw.js: the members have only numbers. */
 const run = { names: [], twins: [] };
@@ -11,19 +13,35 @@ const view = (member) => Uint8Array.from(frame.views[member], Number);
 const LEFT_SIDE = 54, TOP = 40;
 /** The class and the relative height of a cell, by the observer's opinion. */
 const LOOKS = { [ALIVE]: ["up", 1], [SUSPECT]: ["l4", 0.5], [DOWN]: ["down", 1], [LEFT]: ["down", 1] };
+/** A map below this width in pixels has the layout for phones. */
+const NARROW_WIDTH = 560;
+/** The width of a column with a heading, and of one with only a letter that the legend explains. */
+const HEADED_COLUMN = 64, LETTERED_COLUMN = 16;
+/** The views and the shards need this width together, so the columns lose their headings if less remains. */
+const VIEWS_WIDTH_MIN = 240;
 /** The sizes and positions in pixels, from `layOut`. */
 let box;
 
+const drawnColumns = () => columns.slice(0, COLUMNS_MAX);
+const letter = (column) => String.fromCharCode("A".charCodeAt(0) + column);
+
 function layOut() {
-  const count = frame.views.length, width = Math.max(map.clientWidth, 280), narrow = width < 640;
-  const column = narrow ? 16 : 58, rest = width - LEFT_SIDE - column * (1 + frame.news.length) - 14;
-  const room = narrow ? 300 : innerHeight - scrollY - map.getBoundingClientRect().top - TOP - 44;
+  const count = frame.views.length;
+  const width = Math.max(map.clientWidth, 280);
+  const columnCount = drawnColumns().length;
+  const widthBeside = (column) => width - LEFT_SIDE - column * (1 + columnCount) - 14;
+  const narrow = width < NARROW_WIDTH || widthBeside(HEADED_COLUMN) < VIEWS_WIDTH_MIN;
+  const column = narrow ? LETTERED_COLUMN : HEADED_COLUMN;
+  const rest = widthBeside(column);
+
+  const room = width < NARROW_WIDTH ? 300 : innerHeight - scrollY - map.getBoundingClientRect().top - TOP - 44;
   const row = clamp(room / count, Math.min(22, 440 / count), 36);
   const cell = Math.min((rest * (frame.shards ? 0.62 : 1)) / count, Math.max(36, 396 / count));
   const leader = LEFT_SIDE + cell * count, shards = leader + column + (narrow ? 0 : 8);
   const lane = frame.shards ? Math.min(rest - cell * count, 250) : 0;
   box = { narrow, column, row, cell, leader, shards, lane, things: shards + lane, bottom: TOP + row * count };
-  box.right = box.things + column * frame.news.length;
+  box.right = box.things + column * columnCount;
+
   map.setAttribute("height", box.bottom + (frame.shards ? 34 : 4));
   part("cells").setAttribute("transform", `translate(${LEFT_SIDE} ${TOP}) scale(${cell} ${row})`);
 }
@@ -86,17 +104,43 @@ function paintPartition() {
   }
 }
 
-/** Draws the column of the leader, and one column for each recent message, key and lock. */
+/** Shortens a text in its middle, because successive messages and values often differ only at the end. */
+function abridge(text, length) {
+  const letters = [...text];
+  if (letters.length <= length) return text;
+  return `${letters.slice(0, length - 3).join("")}…${letters.slice(-2).join("")}`;
+}
+
+/** Returns the two lines above a column. */
+function heading({ kind, text, key, value }) {
+  if (kind === "key") return [abridge(key, 7), `= ${abridge(value, 7)}`];
+  return [kind[0].toUpperCase() + kind.slice(1), abridge(text, 8)];
+}
+
+const cross = (x, y, r) => `M${x - r} ${y}h${2 * r}M${x} ${y - r}v${2 * r}`;
+
+/** Draws the column of the leader, and the columns of the messages, keys and locks. */
 function paintThings() {
-  const { narrow, column } = box, r = clamp(box.row * 0.42, 1.5, 5);
+  const { narrow, column } = box;
+  const r = clamp(box.row * 0.42, 1.5, 5);
+
   if (!narrow) write("Leader", box.leader + column / 2, 14, "middle", AXIS);
   for (const leader of frame.leads) write("★", box.leader + column / 2, middle(leader - 1) + 5, "middle", { "font-size": 16 });
-  frame.news.forEach(({ kind, text, has }, i) => {
+
+  for (const [i, thing] of drawnColumns().entries()) {
     const cx = box.things + (i + 0.5) * column;
-    if (!narrow) write(kind[0].toUpperCase() + kind.slice(1), cx, 14, "middle", AXIS);
-    write(narrow ? "ABCD"[i] : clip(text.replace(/ = .*/, ""), 8), cx, TOP - 8, "middle");
-    [...has].forEach((one, member) => "12".includes(one) && mark("circle", { class: one === "1" ? "mark" : "ring", cx, cy: middle(member), r }));
-  });
+    const [title, subtitle] = heading(thing);
+    if (!narrow) write(title, cx, 14, "middle", AXIS);
+    const label = write(narrow ? letter(i) : subtitle, cx, TOP - 8, "middle");
+    draw(label, "title", {}, `${thing.kind} “${thing.text}”`);
+
+    for (const [member, status] of [...thing.has].entries()) {
+      const cy = middle(member);
+      if (status === HAS) mark("circle", { class: "mark", cx, cy, r });
+      if (status === WAITS) mark("circle", { class: "ring", cx, cy, r });
+      if (status === REQUESTED) mark("path", { class: "requested", d: cross(cx, cy, r) });
+    }
+  }
 }
 
 const unowned = () => [...Array(frame.shards).keys()].filter((shard) => !frame.shares.some(({ owns }) => owns.includes(shard)));
@@ -128,8 +172,11 @@ function paintShards() {
 }
 
 function paint() {
+  // The legend depends on the layout's width, and its lines change the height that is left for the map.
   layOut();
   tellLegend();
+  layOut();
+
   paintCells();
   part("marks").replaceChildren();
   paintMembers();
@@ -153,7 +200,12 @@ function tellLegend() {
   cell("unknown", ["hole", 1]);
   entry("partition", "path", { class: "side", d: "M0 4h16" });
   html(legend, "span", "● has it   ○ waits for it");
+  if (drawnColumns().some(({ has }) => has.includes(REQUESTED))) html(legend, "span", "+ has requested it");
+  if (columns.length > COLUMNS_MAX) html(legend, "span", `Locks not shown: ${columns.length - COLUMNS_MAX}`);
   if (!box.narrow) return;
+
   html(legend, "span", "★ leader");
-  frame.news.forEach(({ kind, text }, i) => html(legend, "span", `${"ABCD"[i]}: ${kind} “${clip(text, 24)}”`));
+  for (const [i, { kind, text }] of drawnColumns().entries()) {
+    html(legend, "span", `${letter(i)}: ${kind} “${abridge(text, 24)}”`);
+  }
 }

@@ -6,10 +6,23 @@ const STORY = [
 ].join("&");
 /** With shards, each action repeats the run from its start. To keep that quick, a run pauses this long after its last action. */
 const IDLE = 60000;
+/** The number of initial members that are voters, as in the simulator. */
+const VOTERS = 5;
+const SEED_MAX = 2n ** 64n - 1n;
+/** How far an arrow key moves the time slider, in milliseconds. */
+const KEY_STEP = 1000;
+/** With Shift, an arrow key moves this many times as far. */
+const SHIFT_FACTOR = 10;
+
+/** `held` is true only while a pointer is down on the time slider. `idle` is true during a pause after `IDLE`. */
 const state = { at: 0, end: 0, playing: true, idle: false, held: false, last: 0 };
 let program, simulator, shown = {};
 
 const seconds = (at) => `${(at / 1000).toFixed(1)} s`;
+const counted = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
+
+/** Returns a parameter of the open run. The fields in the toolbar describe the next run, and may differ. */
+const parameter = (name) => new URLSearchParams(frame.address).get(name);
 
 /** Creates a new simulator instance, because the old one is unreliable after an error. */
 const start = () => (simulator = new WebAssembly.Instance(program).exports);
@@ -21,15 +34,21 @@ function ask(request) {
     answer = JSON.parse(askModule(simulator, request));
   } catch (error) {
     const why = frame ? ` To see why, run: bruit-sim run '${frame.address}&until=${Math.ceil(state.at) + 1000}ms'` : "";
-    fail(`The simulator has stopped (${error.message}). Start a new run.${why}`);
-    frame = null;
-    part("main").hidden = true;
+    closeRun();
+    fail(`The simulator has stopped (${error.message}).${why}`);
+    offerNewRun("This run cannot continue.");
     start();
     return false;
   }
-  if (answer.error) fail(answer.error);
-  else show(answer);
-  return !answer.error;
+
+  if (!answer.error) {
+    show(answer);
+    return true;
+  }
+
+  fail(answer.error);
+  if (!frame) offerNewRun("Correct the URL in the address bar, or start a new run.");
+  return false;
 }
 
 function fail(text) {
@@ -37,34 +56,103 @@ function fail(text) {
   part("verdict").className = "bad";
   part("verdict").replaceChildren();
   html(part("verdict"), "strong", `✗ ${text}`);
+  part("said").textContent = text;
   shown.verdict = "";
 }
 
-/** Begins the run of an address. One that somebody has sent while it stood still is shown as it was then. */
-function begin(text) {
-  shown = {};
-  state.idle = false;
-  chosen = 0;
-  state.end = 0;
-  if (!ask(`open ${text}`)) return;
-  state.end = Math.max(...frame.clicks.map(([at]) => at), 0);
-  const { nodes, seed } = Object.fromEntries(new URLSearchParams(frame.address));
-  if (![...part("nodes").options].some(({ value }) => value === nodes)) html(part("nodes"), "option", nodes);
-  part("nodes").value = nodes;
-  part("seed").value = seed;
-  seek(frame.until ?? 0);
-  if (frame.until) halt();
-  else play();
+function offerNewRun(advice) {
+  html(part("verdict"), "div", advice);
+  html(part("verdict"), "button", "Start a new run", { type: "button", onclick: () => part("setup").requestSubmit() });
 }
 
+/** Shows the map and enables the controls of time if a run is open, and does the opposite otherwise. */
+function updateControls() {
+  part("main").hidden = !frame;
+  part("play").disabled = !frame;
+  part("time").disabled = !frame;
+}
+
+/** Forgets the open run. Without a frame, nothing overwrites the URL. */
+function closeRun() {
+  frame = null;
+  shown = {};
+  chosen = 0;
+  Object.assign(state, { at: 0, end: 0, held: false });
+  clearIdle();
+
+  updateControls();
+  part("time").value = 0;
+  for (const name of ["clock", "again", "trace"]) part(name).replaceChildren();
+}
+
+/** Opens the run that a URL fragment describes. With `until`, the run is paused at that time. */
+function begin(text) {
+  closeRun();
+  // `show` writes the URL, which must not get an `until` from the pause of the previous run.
+  state.playing = true;
+  if (!ask(`open ${text}`)) return;
+  state.end = Math.max(...frame.clicks.map(([at]) => at), 0);
+
+  const nodes = parameter("nodes");
+  if (![...part("nodes").options].some(({ value }) => value === nodes)) html(part("nodes"), "option", nodes);
+  part("nodes").value = nodes;
+  part("seed").value = parameter("seed");
+  part("seed").setCustomValidity("");
+
+  const { until } = frame;
+  if (!seek(until ?? 0)) return;
+  if (until === null) play();
+  else halt();
+}
+
+const beginFromUrl = () => begin(location.hash.slice(1) || STORY);
+
+/** Starts the run that the toolbar describes, as a new entry in the browser's history. */
+function beginFromToolbar() {
+  const seed = part("seed").value.trim();
+  if (!/^\d+$/.test(seed) || BigInt(seed) > SEED_MAX) {
+    part("seed").setCustomValidity("The seed must be a whole number from 0 to 2^64 - 1, such as 7.");
+    part("seed").reportValidity();
+    return;
+  }
+
+  // The rows of a larger cluster are too low for shards.
+  const nodes = Number(part("nodes").value);
+  const text = `nodes=${nodes}&seed=${seed}&shards=${nodes <= 32 ? 3 * nodes : 0}`;
+
+  // Pausing writes the time into the URL, so that Back returns to this moment.
+  halt();
+  history.pushState(null, "", `#${text}`);
+  begin(text);
+}
+
+/** Advances or rewinds the run. Returns whether that succeeded. */
 function seek(at) {
   state.at = at;
-  ask(`run ${Math.floor(at)}`);
+  return ask(`run ${Math.floor(at)}`);
+}
+
+/** Moves to a time that the user has selected. */
+function jump(at) {
+  clearIdle();
+  seek(at);
+}
+
+function pauseAsIdle() {
+  halt();
+  state.idle = true;
+  part("notice").textContent = `Paused after ${IDLE / 1000} s without an action, because each action replays `
+    + "the run from its start. Press Play or take an action to continue.";
+}
+
+function clearIdle() {
+  state.idle = false;
+  part("notice").textContent = "";
 }
 
 function play() {
   state.playing = true;
-  state.idle = false;
+  clearIdle();
   part("play").textContent = "❚❚ Pause";
   writeAddress();
 }
@@ -90,10 +178,10 @@ function tick(now) {
   const passed = Math.min(now - state.last, 40) * Number(part("speed").value);
   state.last = now;
   if (!state.playing || state.held || !frame) return;
+
   const idleAt = (frame.clicks.at(-1)?.[0] ?? 0) + IDLE;
-  state.idle = frame.shards > 0 && state.at < idleAt && state.at + passed >= idleAt;
-  seek(state.at + passed);
-  if (state.idle) halt();
+  const becomesIdle = frame.shards > 0 && state.at < idleAt && state.at + passed >= idleAt;
+  if (seek(state.at + passed) && becomesIdle) pauseAsIdle();
 }
 
 /** Calls `tell` if what it tells has changed since the last time. */
@@ -108,52 +196,91 @@ function show(answer = frame) {
   frame = answer;
   state.at = Math.max(state.at, frame.at);
   state.end = Math.max(state.end, frame.at);
-  part("main").hidden = false;
-  const { views, sides, news, leads, leaders, shares, clicks } = frame;
+  columns = columnsOf(frame);
+  updateControls();
+
+  const { views, sides, leads, leaders, shares, clicks } = frame;
   // Rewinding can remove a member that has joined.
   chosen = Math.min(chosen, views.length - 1);
   renew("verdict", [views, leads, leaders, sides, shares], tellVerdict);
-  renew("map", [views, sides, news, leads, shares, chosen, map.clientWidth, innerHeight], paint);
-  renew("member", [chosen, views[chosen], views.length, leaders, leads, sides, news, shares[chosen]], tellMember);
-  renew("clicks", [clicks, clicks.filter(([at]) => at <= frame.at).length], tellClicks);
+  renew("map", [views, sides, columns, leads, shares, chosen, map.clientWidth, innerHeight], paint);
+  renew("member", [chosen, views[chosen], views.length, leaders, leads, sides, columns, shares[chosen]], tellMember);
+  renew("clicks", clicks, tellClicks);
+  renew("progress", [clicks, clicks.filter(([at]) => at <= frame.at).length], markPastClicks);
   renew("address", address(), writeAddress);
-  part("time").max = Math.max(state.end, 30000);
-  part("time").value = frame.at;
-  part("clock").textContent = seconds(frame.at);
+
+  if (!state.held) {
+    part("time").max = Math.max(state.end, 30000);
+    part("time").value = frame.at;
+    part("time").ariaValueText = seconds(frame.at);
+    part("clock").textContent = seconds(frame.at);
+  }
   part("trace").textContent = frame.trace && `Trace ${frame.trace} at ${Math.floor(frame.at / 1000)} s, ${frame.datagrams} datagrams`;
 }
 
-function tellVerdict() {
+/** Returns the banner's class and headline. The banner is green only if views, leader and shards are all in order. */
+function headline() {
   const members = [...frame.views.keys()].filter(isMember);
   const current = members.filter((member) => !mistakes(member).length).length;
-  const converged = members.length > 0 && current === members.length && !frame.sides;
-  let text = `Converging: ${current} of ${members.length} members have an up-to-date view`;
-  if (converged) text = `✓ All ${members.length} members have a correct view`;
-  if (frame.sides) text = `Network partition (${sides().join(" | ")}): each side keeps running with its own view`;
-  if (!members.length) text = "All members have crashed";
+  const free = unowned().length;
+
+  if (hasSharedShard()) return ["bad", "✗ A shard has two owners"];
+  if (!members.length) return ["bad", "✗ All members have crashed"];
+  if (frame.sides) return ["busy", `Network partition (${sides().join(" | ")}): each side keeps running with its own view`];
+
+  // Without a majority of the voters, the cluster cannot recover until the user restarts one.
+  const running = voters().filter(isMember).length;
+  if (2 * running <= voters().length) {
+    const shards = free ? `. ${lackOfOwners(free)}` : "";
+    return ["bad", `✗ No quorum: ${voters().length - running} of ${counted(voters().length, "voter")} crashed${shards}`];
+  }
+
+  if (current < members.length) {
+    const verb = current === 1 ? "has" : "have";
+    return ["busy", `Converging: ${current} of ${counted(members.length, "member")} ${verb} an up-to-date view`];
+  }
+  if (free) return ["busy", lackOfOwners(free)];
+  if (!frame.leads.length) return ["busy", "Electing a leader"];
+  if (members.length === 1) return ["", "✓ The only member has a correct view"];
+  return ["", `✓ All ${members.length} members have a correct view`];
+}
+
+function lackOfOwners(free) {
+  if (free === frame.shards) return "No shard has an owner";
+  return `${free} of ${frame.shards} shards ${free === 1 ? "has" : "have"} no owner`;
+}
+
+function tellVerdict() {
+  const [className, text] = headline();
   const verdict = part("verdict");
-  verdict.className = converged ? "" : "busy";
+  verdict.className = className;
   verdict.replaceChildren();
   html(verdict, "strong", text);
   html(verdict, "div", `${leadership()} ${ownership()}`);
-  renew("said", [converged, frame.sides], () => (part("said").textContent = text));
+
+  // The counts change too often for a screen reader.
+  renew("said", [className, frame.sides], () => (part("said").textContent = text));
 }
 
+const voters = () => [...Array(Math.min(VOTERS, Number(parameter("nodes")))).keys()];
+const hasSharedShard = () => frame.shares.flatMap(({ owns }) => owns).length + unowned().length > frame.shards;
 const sides = () => [...new Set(frame.sides)].map((side) => group([...frame.views.keys()].filter((member) => frame.sides[member] === side)));
 
 function leadership() {
-  const voters = group([...Array(Math.min(5, part("nodes").value)).keys()]);
-  if (!frame.leads.length) return `No leader: an election needs a majority of the voters (${voters}).`;
+  const names = group(voters());
+  if (!frame.leads.length) return `No leader: an election needs a majority of the voters (${names}).`;
   const leader = group(frame.leads.map((leader) => leader - 1));
-  return frame.sides ? `${leader} leads. Only a side with a majority of the voters (${voters}) can keep a leader.` : `${leader} leads.`;
+  return frame.sides ? `${leader} leads. Only a side with a majority of the voters (${names}) can keep a leader.` : `${leader} leads.`;
 }
 
 function ownership() {
   if (!frame.shards) return "";
-  const free = unowned().length, owned = frame.shares.reduce((sum, { owns }) => sum + owns.length, 0);
-  if (owned + free > frame.shards) return "✗ A shard has two owners. This is a bug in bruit.";
-  if (!free) return `Each of the ${frame.shards} shards has exactly one owner.`;
-  const why = frame.leads.length && owned ? "the former owner's lock to expire" : "an owner";
+  if (hasSharedShard()) return "This is a bug in bruit.";
+
+  const free = unowned().length;
+  if (!free) return `${frame.shards === 1 ? "The shard" : `Each of the ${frame.shards} shards`} has exactly one owner.`;
+
+  const why = frame.leads.length && free < frame.shards ? "the former owner's lock to expire" : "an owner";
   return `${free} ${free > 1 ? "shards wait" : "shard waits"} for ${why}.`;
 }
 
@@ -168,8 +295,8 @@ const isDrained = () => frame.shares[chosen].weight === 0;
 
 function workload() {
   const alive = view(chosen).filter((opinion) => opinion <= SUSPECT).length, owns = frame.shares[chosen].owns.length;
-  const shards = frame.shards ? `, and owns ${owns} of ${frame.shards} shards` : "";
-  return `It sees ${alive} of ${frame.views.length} members${shards}.`;
+  const shards = frame.shards ? `, and owns ${owns} of ${counted(frame.shards, "shard")}` : "";
+  return `It sees ${alive} of ${counted(frame.views.length, "member")}${shards}.`;
 }
 
 function tellMember() {
@@ -188,14 +315,15 @@ function tellMember() {
   // A button that is disabled would drop the focus.
   if (!frame.sides && document.activeElement === part("heal")) part("isolate").focus();
   part("heal").disabled = !frame.sides;
-  document.querySelectorAll("form button").forEach((button) => (button.disabled = !runs));
+  for (const button of document.querySelectorAll("aside form button")) button.disabled = !runs;
   part("lock").lastChild.textContent = hasLock() ? "Unlock" : "Lock";
 }
 
-const hasLock = () => {
-  const lock = frame.news.find(({ kind, text }) => kind === "lock" && text === part("lock").firstChild.value);
-  return "12".includes(lock?.has[chosen] ?? "-");
-};
+/** Returns whether the selected member holds or waits for the lock that the form names. */
+function hasLock() {
+  const lock = columns.find(({ kind, text }) => kind === "lock" && text === part("lock").firstChild.value);
+  return [HAS, WAITS, REQUESTED].includes(lock?.has[chosen]);
+}
 
 const WORDS = {
   crash: (of) => `${of} crashes`, start: (of) => `${of} restarts`, cut: (of) => `a partition isolates ${of.replaceAll("..", " to ")}`,
@@ -208,13 +336,20 @@ function tellClicks() {
   const list = part("clicks");
   list.replaceChildren();
   for (const [at, click] of frame.clicks) {
-    const [word, ...rest] = click.split(":").map(decodeURIComponent);
-    const button = html(html(list, "li"), "button", `${seconds(at)} ${WORDS[word](...rest)}`, { type: "button" });
-    button.className = at > frame.at ? "later" : "";
-    button.onclick = () => seek(at);
+    const [word, ...rest] = parseAction(click);
+    html(html(list, "li"), "button", `${seconds(at)} ${WORDS[word](...rest)}`, { type: "button", onclick: () => jump(at) });
   }
-  // What is done now comes before what the run has in store.
-  const last = [...list.querySelectorAll("button:not(.later)")].at(-1);
+}
+
+/** Dims the entries that are still to come. The buttons stay in place, so that they keep the focus. */
+function markPastClicks() {
+  const list = part("clicks");
+  const buttons = [...list.querySelectorAll("button")];
+  for (const [i, [at]] of frame.clicks.entries()) buttons[i].classList.toggle("later", at > frame.at);
+
+  // Scrolling to the latest entry could hide the one that has the keyboard's focus.
+  if (list.querySelector(":focus-visible")) return;
+  const last = buttons.findLast((button) => !button.classList.contains("later"));
   if (last) list.scrollTop += last.getBoundingClientRect().bottom - list.getBoundingClientRect().bottom + 40;
 }
 
@@ -243,17 +378,13 @@ const acts = {
   join: () => click("join"),
   isolate: () => clickChosen("cut"),
   split: () => click("cut", `n1..${short(chosen)}`),
-  heal: () => click("heal"),
-  play: () => (state.playing ? halt() : frame && play()),
-  fresh: () => {
-    const nodes = part("nodes").value;
-    // The rows of a larger cluster are too low for shards.
-    begin(`nodes=${nodes}&seed=${part("seed").value}&shards=${nodes <= 32 ? 3 * nodes : 0}`);
-  },
+  heal: () => frame.sides && click("heal"),
+  play: () => (state.playing ? halt() : play()),
 };
 for (const [name, act] of Object.entries(acts)) part(name).onclick = act;
 
 const forms = {
+  setup: beginFromToolbar,
   say: ([text]) => clickChosen("say", text.value) && next(text),
   write: ([key, value]) => clickChosen("write", key.value, value.value) && next(value),
   lock: ([name]) => clickChosen(hasLock() ? "unlock" : "lock", name.value),
@@ -268,23 +399,57 @@ for (const [name, act] of Object.entries(forms)) {
 const keys = {
   ArrowUp: (by) => choose(chosen - by), ArrowDown: (by) => choose(chosen + by), " ": acts.play, c: acts.crash, x: acts.isolate, h: acts.heal,
 };
-map.addEventListener("keydown", (event) => {
-  const key = keys[event.key.length > 1 ? event.key : event.key.toLowerCase()];
-  if (!key || event.ctrlKey || event.metaKey || event.altKey) return;
+
+/** Returns whether the focused element has its own use for a key. */
+function usesKey(element, key) {
+  if (element === part("time")) return key.startsWith("Arrow");
+  if (element.matches("input, select")) return true;
+  return key === " " && element.matches("button");
+}
+
+const hasModifier = (event) => event.ctrlKey || event.metaKey || event.altKey;
+
+document.addEventListener("keydown", (event) => {
+  // Autofill sends events without a key.
+  const act = keys[event.key?.length === 1 ? event.key.toLowerCase() : event.key];
+  if (!act || !frame || hasModifier(event) || usesKey(event.target, event.key)) return;
   event.preventDefault();
-  key(event.shiftKey ? 10 : 1);
+
+  // Holding a key down must not fill the timeline with crashes and restarts.
+  if (event.repeat && !event.key.startsWith("Arrow")) return;
+  act(event.shiftKey ? SHIFT_FACTOR : 1);
 });
 map.addEventListener("click", (event) => choose(Math.floor((event.clientY - map.getBoundingClientRect().top - TOP) / box.row)));
-// Going back takes a moment with many members, so it waits until the slider is let go.
-part("time").oninput = (event) => {
-  state.held = true;
-  part("clock").textContent = seconds(event.target.value);
+
+// Rewinding takes a moment with many members, so a drag takes effect when it ends. The pointer's events mark
+// that end, because a drag that returns to its start causes no `change` event.
+part("time").onpointerdown = (event) => (state.held = frame !== null && event.button === 0);
+part("time").oninput = ({ target }) => {
+  if (state.held) part("clock").textContent = seconds(target.valueAsNumber);
+  else jump(target.valueAsNumber);
 };
-part("time").onchange = (event) => {
+
+function releaseSlider() {
+  if (!state.held) return;
   state.held = false;
-  seek(Number(event.target.value));
+
+  // The slider rounds the time to its step. Rewinding by that difference could undo the latest action.
+  const { valueAsNumber: at, step } = part("time");
+  if (Math.abs(at - frame.at) >= Number(step)) jump(at);
+  else show();
+}
+for (const name of ["pointerup", "pointercancel", "blur"]) addEventListener(name, releaseSlider);
+
+part("time").onkeydown = (event) => {
+  const direction = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1 }[event.key];
+  if (!direction || hasModifier(event)) return;
+  event.preventDefault();
+
+  const distance = direction * KEY_STEP * (event.shiftKey ? SHIFT_FACTOR : 1);
+  jump(clamp(frame.at + distance, 0, Number(event.target.max)));
 };
-part("nodes").onchange = acts.fresh;
+
+part("seed").oninput = ({ target }) => target.setCustomValidity("");
 part("lock").oninput = () => tellMember();
 onresize = () => frame && show();
 new ResizeObserver(onresize).observe(map);
@@ -293,13 +458,13 @@ part("to-test").onclick = (event) => {
   event.preventDefault();
   part("test").scrollIntoView();
 };
-onhashchange = () => begin(location.hash.slice(1));
+onhashchange = beginFromUrl;
 
 /** Unpacks the module that the page has. */
 async function load() {
   program = new WebAssembly.Module(unpack(part("module").textContent));
   start();
-  begin(location.hash.slice(1) || STORY);
+  beginFromUrl();
   requestAnimationFrame(tick);
 }
 load().catch((error) => fail(`This browser cannot run the simulator: ${error.message}`));

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use lzma_rust2::{LzmaOptions, LzmaWriter};
 
 /// The maximum size of the page in bytes. It contains the whole core and the simulator, and grows with them.
-pub const PAGE_MAX: usize = 750_000;
+pub const PAGE_MAX: usize = 800_000;
 
 /// The ASCII characters that are not digits, in ascending order. HTML parsers replace NUL, tools convert line
 /// endings, and `<` could end the element that holds the text.

@@ -15,6 +15,7 @@ const EXAMPLE: &str = include_str!("../../tests/playground/example.rs");
 const PROGRAM: &str = concat!(
     include_str!("../../test/src/report/draw.js"),
     include_str!("../page/ask.js"),
+    include_str!("../page/columns.js"),
     include_str!("../page/map.js"),
     include_str!("../page/page.js"),
 );

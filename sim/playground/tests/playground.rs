@@ -121,6 +121,15 @@ fn the_page_shows_a_run_in_a_browser() {
     }
 }
 
+/// Runs `page.test.mjs`, which operates the page with real mouse and keyboard events.
+#[test]
+fn the_page_responds_to_mouse_and_keyboard() {
+    let output = Command::new("node").args(["--test", "tests/page.test.mjs"]).current_dir(HERE).output();
+    let output = output.expect("node is installed");
+    let report = [output.stdout, output.stderr].concat();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&report));
+}
+
 /// Opens a run in a browser, and returns the start of the page's summary.
 fn verdict(run: &str) -> String {
     let profile = env::temp_dir().join(format!("bruit-playground-{}", std::process::id()));
