@@ -21,6 +21,7 @@ pub(crate) mod log;
 pub(crate) mod log_format;
 pub(crate) mod log_line;
 pub(crate) mod plan;
+pub(crate) mod publications;
 pub(crate) mod queries;
 pub(crate) mod recent;
 mod registers;

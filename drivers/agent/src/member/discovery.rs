@@ -1,7 +1,6 @@
 //! Service discovery for clients of the socket: values that end with their connection, and the live members that have them.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bruit::core::Write;
 use bruit::membership::LiveView;
@@ -12,19 +11,6 @@ use crate::member::handler::RequestHandler;
 use crate::protocol::Reply;
 use crate::protocol::maps::LiveMemberView;
 use crate::protocol::refusal::Refusal;
-
-/// The values of each key, oldest first. A client that restarts can connect again before its old connection has closed.
-type Values = BTreeMap<String, Vec<Arc<[u8]>>>;
-
-#[derive(Debug, Default)]
-pub(crate) struct Publications(Mutex<Values>);
-
-impl Publications {
-    /// A caller keeps the lock during its write, so that the map ends with the latest value.
-    fn lock(&self) -> MutexGuard<'_, Values> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 impl RequestHandler {
     /// Keeps a value in this member's map until the client disconnects or the node stops.

@@ -3,6 +3,7 @@
 mod callers;
 mod dials;
 mod lanes;
+mod spare;
 mod sweep;
 
 use std::collections::{HashMap, HashSet};
@@ -23,8 +24,8 @@ use super::status::Fault;
 use crate::base::text::harmless;
 use crate::options::Protocol;
 use callers::{Call, Callers, Route};
-use dials::needs_spare_at;
 use lanes::Lanes;
+use spare::needs_spare_at;
 use sweep::STALL_TIMEOUT;
 
 pub(super) const WAKER: Token = Token(0);

@@ -116,8 +116,7 @@ fn a_failing_panicking_or_oversized_change_fails_alone() {
 #[test]
 fn a_dropped_or_unpolled_update_blocks_nobody() {
     let voter = Voter::start();
-    let [unpolled, dropped, polled] =
-        voter.start_together(*b"udp".map(|byte| append(&voter.registers, byte)));
+    let [unpolled, dropped, polled] = voter.start_together(b"udp".map(|byte| append(&voter.registers, byte)));
     drop(dropped);
 
     assert_eq!(finish([polled]), ["p"]);

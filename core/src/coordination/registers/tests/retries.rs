@@ -5,7 +5,9 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 use std::vec::Vec;
 
+use crate::api::action::Notice;
 use crate::api::config::RegistersConfig;
+use crate::api::error::Rejected;
 use crate::api::generation::Generation;
 use crate::base::id::NodeId;
 use crate::base::rng::{Rng, Stream};
@@ -204,7 +206,7 @@ fn long_write_is_rejected_for_an_outdated_voter_that_becomes_known_after_its_sub
         client.step(env);
     });
 
-    let rejected = Err(crate::Rejected::OutdatedVoter(NodeId(3)).into());
-    assert_eq!(out.notices, [crate::Notice::Register { id: super::RequestId(1), result: rejected }]);
+    let rejected = Err(Rejected::OutdatedVoter(NodeId(3)).into());
+    assert_eq!(out.notices, [Notice::Register { id: super::RequestId(1), result: rejected }]);
     assert!(matches!(out.messages[..], [(LEADER, Message::Request { seq: 2, .. }, _)]));
 }

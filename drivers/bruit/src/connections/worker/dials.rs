@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use mio::Token;
 
@@ -11,22 +11,6 @@ use super::Worker;
 use super::sweep::{ALIAS_LIFE, REDIAL_PAUSE, STALL_TIMEOUT};
 use crate::connections::connection::{Connection, Lane};
 use crate::connections::hub::lock;
-
-/// A poll is overdue after this many round trips.
-const OVERDUE_ROUND_TRIPS: u32 = 4;
-/// TCP repeats a lost segment after 200 ms at the earliest.
-const OVERDUE_MIN: Duration = Duration::from_millis(300);
-/// The least time between two spares for one member, so that a slow link causes no storm of handshakes.
-const SPARE_PAUSE: Duration = Duration::from_secs(5);
-
-/// Returns when a main connection needs a spare, because a firewall may have forgotten it.
-pub(super) fn needs_spare_at(connection: &Connection) -> Option<Instant> {
-    let is_polled = connection.is_confirmed() && connection.is_waiting();
-    let dialled = connection.dialled().filter(|dialled| is_polled && dialled.lane == Lane::Main)?;
-
-    let overdue_at = connection.polled_at + (dialled.round_trip * OVERDUE_ROUND_TRIPS).max(OVERDUE_MIN);
-    Some(dialled.spare_opened_at.map_or(overdue_at, |at| overdue_at.max(at + SPARE_PAUSE)))
-}
 
 impl Worker {
     fn outgoing(&self, to: SocketAddr, lane: Lane) -> Option<&Connection> {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use mio::Token;
 
 use super::Worker;
-use super::dials::needs_spare_at;
+use super::spare::needs_spare_at;
 use crate::connections::connection::{Connection, End};
 use crate::connections::hub::lock;
 
