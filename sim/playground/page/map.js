@@ -117,8 +117,6 @@ function heading({ kind, text, key, value }) {
   return [kind[0].toUpperCase() + kind.slice(1), abridge(text, 8)];
 }
 
-const cross = (x, y, r) => `M${x - r} ${y}h${2 * r}M${x} ${y - r}v${2 * r}`;
-
 /** Draws the column of the leader, and the columns of the messages, keys and locks. */
 function paintThings() {
   const { narrow, column } = box;
@@ -138,7 +136,6 @@ function paintThings() {
       const cy = middle(member);
       if (status === HAS) mark("circle", { class: "mark", cx, cy, r });
       if (status === WAITS) mark("circle", { class: "ring", cx, cy, r });
-      if (status === REQUESTED) mark("path", { class: "requested", d: cross(cx, cy, r) });
     }
   }
 }
@@ -200,7 +197,6 @@ function tellLegend() {
   cell("unknown", ["hole", 1]);
   entry("partition", "path", { class: "side", d: "M0 4h16" });
   html(legend, "span", "● has it   ○ waits for it");
-  if (drawnColumns().some(({ has }) => has.includes(REQUESTED))) html(legend, "span", "+ has requested it");
   if (columns.length > COLUMNS_MAX) html(legend, "span", `Locks not shown: ${columns.length - COLUMNS_MAX}`);
   if (!box.narrow) return;
 

@@ -322,7 +322,7 @@ function tellMember() {
 /** Returns whether the selected member holds or waits for the lock that the form names. */
 function hasLock() {
   const lock = columns.find(({ kind, text }) => kind === "lock" && text === part("lock").firstChild.value);
-  return [HAS, WAITS, REQUESTED].includes(lock?.has[chosen]);
+  return [HAS, WAITS].includes(lock?.has[chosen]);
 }
 
 const WORDS = {

@@ -42,7 +42,7 @@ function marksBelow(tab, heading) {
   return tab.evaluate((heading) => {
     const center = (element) => element.getBBox().x + element.getBBox().width / 2;
     const label = [...document.querySelectorAll("#marks text")].find((text) => text.firstChild.data === heading);
-    const marks = [...document.querySelectorAll("#marks :is(.mark, .ring, .requested)")];
+    const marks = [...document.querySelectorAll("#marks :is(.mark, .ring)")];
     return marks.filter((mark) => label && Math.abs(center(mark) - center(label)) < 5).length;
   }, heading);
 }
@@ -74,6 +74,7 @@ test("a held lock stays on the page after later broadcasts", async (t) => {
 
   assert.equal(await tab.text("#lock button"), "Unlock");
   assert.equal(await marksBelow(tab, "printer"), 2);
+  assert.equal(await tab.evaluate(() => document.querySelectorAll("#marks .ring").length), 1, "n2 waits");
   await tab.click("#lock button");
   assert.match(await fragment(tab), /=unlock:n1:printer&/);
 });

@@ -15,7 +15,7 @@ use crate::faults::trial::hash_text;
 use crate::kernel::{Cluster, Sim};
 use bruit_test::internal::Opinion;
 
-/// The maximum number of recent messages, keys and locks on the page.
+/// The maximum number of recent messages, keys and locks on the page. Older locks that are in use are added.
 const ITEMS_MAX: usize = 4;
 
 /// Everything that the page shows. Per-member strings have one character for each member.
@@ -124,19 +124,26 @@ fn sides(cluster: &Cluster<Member>) -> String {
     if representatives.len() > 1 { letters } else { String::new() }
 }
 
-/// Returns the latest messages, keys and locks, newest first, with their state on each member.
+/// Returns the latest messages, keys and locks, newest first, with their state on each member. A lock is
+/// also included for as long as a member holds it or waits for it.
 fn recent_items(cluster: &Cluster<Member>, run: &Run, now: Duration) -> Vec<Item> {
     let mut items: Vec<Item> = Vec::new();
     for click in
         run.actions.iter().rev().filter(|(at, _)| *at <= now).filter_map(|(_, action)| action.click())
     {
         let Some((kind, text)) = describe_item(click) else { continue };
-        if items.len() == ITEMS_MAX || items.iter().any(|item| (item.kind, &item.text) == (kind, &text)) {
+        let is_recent = items.len() < ITEMS_MAX;
+        let is_lock = matches!(click, Click::Lock(..));
+        if !(is_recent || is_lock) || items.iter().any(|item| (item.kind, &item.text) == (kind, &text)) {
             continue;
         }
+
         let digit =
             |index| cluster.node(index).map_or('-', |node| char::from(b'0' + item_state(node, click)));
-        items.push(Item { kind, text, has: cluster.indices().map(digit).collect() });
+        let has: String = cluster.indices().map(digit).collect();
+        if is_recent || has.bytes().any(|state| matches!(state, b'1' | b'2')) {
+            items.push(Item { kind, text, has });
+        }
     }
     items
 }
