@@ -21,9 +21,15 @@ impl ArchiveTag {
     pub const fn slots(self) -> &'static [Slot] {
         match self {
             // The registers survive a change of the generation, because they may be the only copy.
-            Self::Generation(_) => {
-                &[Slot::Roster, Slot::Map, Slot::Kv, Slot::KvRecent, Slot::KvLatest, Slot::RegisterUse]
-            }
+            Self::Generation(_) => &[
+                Slot::Roster,
+                Slot::Map,
+                Slot::MapRecent,
+                Slot::Kv,
+                Slot::KvRecent,
+                Slot::KvLatest,
+                Slot::RegisterUse,
+            ],
             Self::ReplacedRegisters => &[Slot::Registers, Slot::RegistersLog],
         }
     }

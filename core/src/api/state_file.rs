@@ -24,7 +24,7 @@ use alloc::vec::Vec;
 use crate::api::boot::Boot;
 use crate::api::error::ConfigError;
 use crate::base::id::{NodeId, Slot};
-use crate::wire::crc32c;
+use crate::wire::{crc32c, extend_crc32c};
 
 pub use crate::api::error::Damage;
 
@@ -37,15 +37,22 @@ const CRC_BYTES: usize = 4;
 /// member `owner`.
 #[must_use]
 pub fn encode(owner: NodeId, slot: Slot, content: &[u8]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(HEADER_BYTES + content.len() + CRC_BYTES);
-    bytes.extend_from_slice(MAGIC);
-    bytes.extend_from_slice(&FORMAT.to_le_bytes());
-    bytes.extend_from_slice(&slot_number(slot).to_le_bytes());
-    bytes.extend_from_slice(&owner.0.to_le_bytes());
-    bytes.extend_from_slice(&length_field(content));
-    bytes.extend_from_slice(content);
-    bytes.extend_from_slice(&crc32c(&bytes).to_le_bytes());
-    bytes
+    let (header, checksum) = frame(owner, slot, content);
+    [&header[..], content, &checksum].concat()
+}
+
+/// Returns the bytes that [`encode`] puts before and after `content`. Use it to write a large slot without a copy.
+#[must_use]
+pub fn frame(owner: NodeId, slot: Slot, content: &[u8]) -> (Vec<u8>, [u8; CRC_BYTES]) {
+    let mut header = Vec::with_capacity(HEADER_BYTES);
+    header.extend_from_slice(MAGIC);
+    header.extend_from_slice(&FORMAT.to_le_bytes());
+    header.extend_from_slice(&slot_number(slot).to_le_bytes());
+    header.extend_from_slice(&owner.0.to_le_bytes());
+    header.extend_from_slice(&length_field(content));
+
+    let checksum = extend_crc32c(crc32c(&header), content);
+    (header, checksum.to_le_bytes())
 }
 
 /// Verifies the file of a slot, and returns its owner and its content.

@@ -290,6 +290,8 @@ pub enum Slot {
     /// The latest processes that have used this disk, and the founders of a first or forced roster.
     /// They let a voter confirm that roster after a crash.
     Founders,
+    /// The changes of a large member map since [`Slot::Map`] was written.
+    MapRecent,
 }
 
 impl Slot {
@@ -311,6 +313,7 @@ impl Slot {
         Self::RegisterUse,
         Self::Lease,
         Self::Founders,
+        Self::MapRecent,
     ];
 
     /// Returns the file name that bruit's drivers use for this slot. Those files contain a header before the
@@ -334,6 +337,7 @@ impl Slot {
             Self::RegisterUse => "register-use.slot",
             Self::Lease => "lease.slot",
             Self::Founders => "founders.slot",
+            Self::MapRecent => "map-recent.slot",
         }
     }
 }

@@ -34,7 +34,7 @@ pub(crate) fn checksum(bytes: &[u8]) -> u32 {
 }
 
 /// Extends the checksum of a prefix to cover the following `bytes`.
-pub(super) fn extend(checksum: u32, bytes: &[u8]) -> u32 {
+pub(crate) fn extend(checksum: u32, bytes: &[u8]) -> u32 {
     imp::extend(checksum, bytes)
 }
 

@@ -52,7 +52,7 @@ impl Store {
             restored
         });
 
-        self.local.written = 0;
+        self.local.disk.written = 0;
         self.local.unsent = false;
         self.withheld = Some(Box::new(Withheld {
             roster_ref: RosterRef::NONE,
@@ -100,13 +100,13 @@ impl Store {
             return;
         };
 
-        let is_stored = self.local.written == map.version;
+        let is_stored = self.local.disk.written == map.version;
         for (key, entry) in restored.by_version() {
             map.version += 1;
             map.set(key.clone(), Entry { version: map.version, ..entry.clone() });
         }
         if is_stored {
-            self.local.written = map.version;
+            self.local.disk.written = map.version;
         }
 
         // This does not change the values that local readers see.
@@ -129,7 +129,7 @@ impl Store {
         map.raise_floor(map.version);
 
         self.on_local_change(&[], cx);
-        self.write_map(cx)
+        self.write_snapshot(cx)
     }
 
     pub(super) fn arm_withheld(&mut self, cx: &Ctx<'_>) {
@@ -194,7 +194,7 @@ impl Store {
         let segment = match entries {
             Some(map) if map.version > received => map.encode_segment(received, limit, cx.now),
             // An empty response stops the requests.
-            _ => Map::new(0, self.secret).encode_all(cx.now),
+            _ => Map::new(0, self.secret).encode_all(0, cx.now),
         };
         let bytes = [&Segment::WITHHELD_PREFIX[..], &segment].concat();
         let id = StoreWrite::for_content(owner, epoch, self.rng.next_u64(), &bytes);

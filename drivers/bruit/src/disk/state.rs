@@ -52,6 +52,8 @@ pub(crate) use rewrite::WrittenFiles;
 /// The maximum size of a slot in bytes. It does not apply to the member map, the KV store and the
 /// registers, which have their own quotas.
 pub const SLOT_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// A slot up to this size is copied into its frame, which is cheaper than two more system calls.
+const COPIED_BYTES_MAX: usize = 64 * 1_024;
 /// A member that cannot write its new epoch may start only if the wall clock is this far past the stored
 /// epoch. The margin is needed because an epoch can be up to a millisecond ahead of the wall clock.
 const EPOCH_MARGIN_NANOS: u64 = 10_000_000;
@@ -313,8 +315,9 @@ impl StateDir {
     ///
     /// Fails on an I/O error. The old content is preserved.
     pub fn write(&self, slot: Slot, content: &[u8]) -> Result<(), StateError> {
-        let is_store = matches!(slot, Slot::Map | Slot::Kv | Slot::KvRecent | Slot::KvLatest)
-            || REGISTER_SLOTS.contains(&slot);
+        let is_store =
+            matches!(slot, Slot::Map | Slot::MapRecent | Slot::Kv | Slot::KvRecent | Slot::KvLatest)
+                || REGISTER_SLOTS.contains(&slot);
         if !is_store && content.len() > SLOT_BYTES_MAX {
             return Err(StateError::Oversized { slot, len: content.len() });
         }
@@ -322,7 +325,12 @@ impl StateDir {
         // The application's data must leave disk space for the other files, which hold essential state such
         // as election promises.
         let budget = if is_store { SpaceBudget::KeepReserve } else { SpaceBudget::All };
-        self.replace(&self.file(slot), &state_file::encode(self.owner, slot, content), budget)
+        if content.len() <= COPIED_BYTES_MAX {
+            return self.replace(&self.file(slot), &state_file::encode(self.owner, slot, content), budget);
+        }
+
+        let (header, checksum) = state_file::frame(self.owner, slot, content);
+        self.replace_with_parts(&self.file(slot), &[&header, content, &checksum], budget)
     }
 
     fn file(&self, slot: Slot) -> PathBuf {
@@ -335,7 +343,16 @@ impl StateDir {
 
     /// Replaces a file atomically and durably.
     fn replace(&self, path: &Path, bytes: &[u8], budget: SpaceBudget) -> Result<(), StateError> {
-        file::replace(&*self.fs, path, bytes, budget).map_err(|source| io_error("write", path, source))?;
+        self.replace_with_parts(path, &[bytes], budget)
+    }
+
+    fn replace_with_parts(
+        &self,
+        path: &Path,
+        parts: &[&[u8]],
+        budget: SpaceBudget,
+    ) -> Result<(), StateError> {
+        file::replace(&*self.fs, path, parts, budget).map_err(|source| io_error("write", path, source))?;
         self.flush()
     }
 

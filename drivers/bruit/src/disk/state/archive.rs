@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use bruit_core::quorum::Roster;
 use bruit_core::registers::{Register, Salvage};
-use bruit_core::wire::{KvChanges, KvEntries, KvState, Segment};
+use bruit_core::wire::{KvChanges, KvEntries, KvState, MapFiles};
 use bruit_core::{Boot, Config, Layers, Node, NodeId, Slot, Time};
 
 use super::StateDir;
@@ -73,10 +73,11 @@ impl Archive {
     /// Reads the roster, the member map and the KV store from the files that `path_of` names.
     pub(super) fn add_roster_and_keys(&mut self, fs: &dyn FileSystem, path_of: impl Fn(Slot) -> PathBuf) {
         let mut keys = MergedKv::default();
+        let mut map = Vec::new();
         for slot in CLUSTER_SLOTS.into_iter().filter(|slot| !REGISTER_SLOTS.contains(slot)) {
             let path = path_of(slot);
             let Ok(Some(bytes)) = fs.read(&path) else { continue };
-            if self.add(slot, &bytes, &mut keys).is_none() {
+            if self.add(slot, &bytes, &mut keys, &mut map).is_none() {
                 self.damaged.push(path);
             }
         }
@@ -122,7 +123,8 @@ impl Archive {
         Some(file.get(wal::CONTENT_AT..).unwrap_or_default().to_vec())
     }
 
-    fn add(&mut self, slot: Slot, bytes: &[u8], keys: &mut MergedKv) -> Option<()> {
+    /// Adds a file. `map` keeps the snapshot of the member map for the file of its changes.
+    fn add(&mut self, slot: Slot, bytes: &[u8], keys: &mut MergedKv, map: &mut Vec<u8>) -> Option<()> {
         let (_, content) = bruit_core::state_file::decode(slot, bytes).ok()?;
 
         if slot == Slot::Roster {
@@ -136,15 +138,24 @@ impl Archive {
                 keys.add(changes.entries);
             }
         } else if slot == Slot::Map {
-            let parts = Segment::read(content).ok()?.parts();
-            // Skip the values with a TTL, because they do not outlive the process that wrote them (rule D5).
-            let permanent = parts.filter(|part| part.life.is_none());
-            let mut pairs: Vec<_> =
-                permanent.filter_map(|part| Some((part.key.to_owned(), part.value?.to_vec()))).collect();
-            pairs.sort_unstable();
-            (self.keys, self.values) = pairs.into_iter().unzip();
+            self.set_map(MapFiles::read(content).ok()?);
+            content.clone_into(map);
+        } else if slot == Slot::MapRecent
+            && let Ok(mut files) = MapFiles::read(map)
+        {
+            files.add_changes(content).ok()?;
+            self.set_map(files);
         }
         Some(())
+    }
+
+    fn set_map(&mut self, files: MapFiles<'_>) {
+        // Skip the values with a TTL, because they do not outlive the process that wrote them (rule D5).
+        let permanent = files.parts().filter(|part| part.life.is_none());
+        let mut pairs: Vec<_> =
+            permanent.filter_map(|part| Some((part.key.to_owned(), part.value?.to_vec()))).collect();
+        pairs.sort_unstable();
+        (self.keys, self.values) = pairs.into_iter().unzip();
     }
 }
 

@@ -8,9 +8,10 @@ use super::file_system::FileSystem;
 use super::{StateError, io_error};
 
 /// The slots (state files) whose content is valid only in the cluster in which it was written.
-pub(super) const CLUSTER_SLOTS: [Slot; 8] = [
+pub(super) const CLUSTER_SLOTS: [Slot; 9] = [
     Slot::Roster,
     Slot::Map,
+    Slot::MapRecent,
     Slot::Kv,
     Slot::KvRecent,
     Slot::KvLatest,

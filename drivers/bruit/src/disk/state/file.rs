@@ -27,9 +27,14 @@ pub(crate) enum SpaceBudget {
 }
 
 /// Replaces a file atomically, by renaming a temporary file. On failure, the temporary file is removed.
-pub(super) fn replace(fs: &dyn FileSystem, path: &Path, bytes: &[u8], budget: SpaceBudget) -> io::Result<()> {
+pub(super) fn replace(
+    fs: &dyn FileSystem,
+    path: &Path,
+    parts: &[&[u8]],
+    budget: SpaceBudget,
+) -> io::Result<()> {
     let temp = path.with_extension("new");
-    let replaced = write_flushed(fs, &temp, bytes, budget).and_then(|()| fs.rename(&temp, path));
+    let replaced = write_flushed(fs, &temp, parts, budget).and_then(|()| fs.rename(&temp, path));
     if replaced.is_err() {
         remove_temp_file(fs, path);
     }
@@ -46,15 +51,21 @@ pub(super) fn remove_temp_file(fs: &dyn FileSystem, path: &Path) {
 }
 
 /// Writes and fsyncs a file.
-fn write_flushed(fs: &dyn FileSystem, path: &Path, bytes: &[u8], budget: SpaceBudget) -> io::Result<()> {
-    if bytes.len() > UNCHECKED_BYTES_MAX || budget != SpaceBudget::All {
-        check_space(path, bytes.len() as u64, budget)?;
+fn write_flushed(fs: &dyn FileSystem, path: &Path, parts: &[&[u8]], budget: SpaceBudget) -> io::Result<()> {
+    let len: usize = parts.iter().map(|part| part.len()).sum();
+    if len > UNCHECKED_BYTES_MAX || budget != SpaceBudget::All {
+        check_space(path, len as u64, budget)?;
     }
 
     let mut file = fs.create(path)?;
-    file.write_at(0, bytes)?;
+    let mut offset = 0;
+    for part in parts {
+        file.write_at(offset, part)?;
+        offset += part.len();
+    }
+
     // Another thread may have counted on the same free space.
-    if bytes.len() > UNCHECKED_BYTES_MAX {
+    if len > UNCHECKED_BYTES_MAX {
         check_space(path, 0, budget)?;
     }
     file.sync()
@@ -65,7 +76,7 @@ pub(super) fn link_or_copy(fs: &dyn FileSystem, from: &Path, to: &Path) -> io::R
     if fs.exists(to) || fs.hard_link(from, to).is_ok() {
         return Ok(());
     }
-    fs.read(from)?.map_or(Ok(()), |bytes| replace(fs, to, &bytes, SpaceBudget::All))
+    fs.read(from)?.map_or(Ok(()), |bytes| replace(fs, to, &[&bytes], SpaceBudget::All))
 }
 
 /// Fails if `len` bytes do not fit in the budget. Without this check, an oversized write would temporarily

@@ -1,0 +1,165 @@
+//! Tests of one member with a slow simulated disk, which counts bytes and can crash after any write.
+
+use alloc::collections::BTreeMap;
+use core::time::Duration;
+use std::format;
+use std::string::String;
+use std::vec::Vec;
+
+use crate::api::action::Action;
+use crate::api::command::{Command, Write};
+use crate::api::config::Config;
+use crate::api::event::Event;
+use crate::base::id::{NodeId, Slot};
+use crate::base::rng::{Rng, Stream};
+use crate::base::time::Time;
+use crate::node::Node;
+use crate::tests::lan::boot;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The values without a TTL.
+type Values = BTreeMap<String, Vec<u8>>;
+
+fn values(node: &Node) -> Values {
+    let permanent = node.store().map(NodeId(1), "").filter(|value| value.life.is_none());
+    permanent.map(|value| (value.key.into_owned(), value.bytes.into_owned())).collect()
+}
+
+struct Host {
+    node: Node,
+    now: Time,
+    /// Each slot's latest request: its serial, its bytes, and the values at that time.
+    pending: BTreeMap<Slot, (u64, Vec<u8>, Values)>,
+    disk: BTreeMap<Slot, Vec<u8>>,
+    written: usize,
+}
+
+fn restore(disk: &BTreeMap<Slot, Vec<u8>>, now: Time) -> Node {
+    let mut config = Config::lan("test");
+    config.store.grace = 20 * SECOND;
+    let mut boot = boot(1, now.as_nanos() + 1);
+    boot.restore(|slot| disk.get(&slot).cloned());
+
+    let mut node = Node::new(boot, config, now).expect("the disk is valid");
+    node.handle(Event::Command(Command::Join { seeds: Vec::new() }), now);
+    node
+}
+
+impl Host {
+    /// Returns a member whose disk has a map of 20 kB.
+    fn new() -> Self {
+        let disk = BTreeMap::new();
+        let node = restore(&disk, Time::ZERO);
+        let mut host = Self { node, now: Time::ZERO, pending: BTreeMap::new(), disk, written: 0 };
+        for key in 0..100 {
+            host.write(Write::put(format!("{key}"), [0; 200]));
+        }
+        host.run(2 * SECOND);
+        host.sync_all();
+        host
+    }
+
+    fn handle(&mut self, event: Event<'_>) {
+        for action in self.node.handle(event, self.now) {
+            if let Action::Store { slot: slot @ (Slot::Map | Slot::MapRecent), serial, bytes } = action {
+                self.pending.insert(slot, (serial, bytes.into_owned(), values(&self.node)));
+            }
+        }
+    }
+
+    fn write(&mut self, write: Write) {
+        self.handle(Event::Command(Command::Write(Vec::from([write]))));
+    }
+
+    fn run(&mut self, time: Duration) {
+        let end = self.now + time;
+        while let Some(wake) = self.node.next_wake().filter(|wake| *wake <= end) {
+            self.now = self.now.max(wake);
+            self.handle(Event::Tick);
+        }
+        self.now = end;
+    }
+
+    /// Completes the pending write of a slot, and returns its serial and its values.
+    fn sync(&mut self, slot: Slot) -> Option<(u64, Values)> {
+        let (serial, bytes, values) = self.pending.remove(&slot)?;
+        self.written += bytes.len();
+        self.disk.insert(slot, bytes);
+        self.handle(Event::Stored { slot, serial });
+        Some((serial, values))
+    }
+
+    fn sync_all(&mut self) {
+        self.sync(Slot::Map);
+        self.sync(Slot::MapRecent);
+    }
+}
+
+// Rule D7.
+#[test]
+fn small_change_of_a_large_map_writes_a_small_file() {
+    let mut host = Host::new();
+    host.written = 0;
+    for second in 0..60 {
+        host.write(Write::put("load", [second]));
+        host.run(SECOND);
+        host.sync_all();
+    }
+
+    assert!(host.written < 60 * 40, "{} bytes", host.written);
+    assert_eq!(values(&restore(&host.disk, host.now))["load"], [59]);
+}
+
+// Rule D7.
+#[test]
+fn stop_stores_the_changes_that_wait_for_a_snapshot() {
+    let mut host = Host::new();
+    host.write(Write::put("long", [1; 30_000]));
+    host.run(2 * SECOND);
+    host.write(Write::put("last", "1"));
+    host.run(2 * SECOND);
+    assert!(host.pending.values().all(|(.., values)| !values.contains_key("last")));
+
+    host.handle(Event::Command(Command::Leave { within: SECOND }));
+    host.run(10 * SECOND);
+    host.sync_all();
+    assert_eq!(values(&restore(&host.disk, host.now))["last"], b"1");
+}
+
+// Rule D7.
+#[test]
+fn crash_after_any_write_restores_the_latest_durable_map() {
+    let mut rng = Rng::new([1; 32], Stream::Kv);
+    let mut below = move |end: u64| rng.next_u64() % end;
+    let mut host = Host::new();
+    let mut durable = (0, values(&host.node));
+    let mut counts = BTreeMap::new();
+
+    for step in 0..600_u64 {
+        for _ in 0..below(3) {
+            let key = format!("{}", below(150));
+            let put = Write::put(key.as_str(), step.to_le_bytes().repeat(30));
+            host.write(match below(12) {
+                0 => Write::delete(key.as_str()),
+                1 => put.ttl(5 * SECOND),
+                _ => put,
+            });
+        }
+        host.run(Duration::from_millis(100 + below(1_500)));
+
+        for slot in [Slot::Map, Slot::MapRecent].into_iter().filter(|_| below(3) == 0).collect::<Vec<_>>() {
+            let Some(stored) = host.sync(slot) else { continue };
+            *counts.entry(slot).or_insert(0) += 1;
+            durable = durable.max(stored);
+            assert_eq!(values(&restore(&host.disk, host.now)), durable.1, "step {step}, after {slot:?}");
+        }
+
+        if below(50) == 0 {
+            host.node = restore(&host.disk, host.now);
+            host.pending.clear();
+            durable.0 = 0;
+        }
+    }
+    assert!(counts.len() == 2 && counts.values().all(|count| *count > 10), "{counts:?}");
+}
