@@ -14,6 +14,7 @@ pub(crate) mod locks;
 pub(crate) mod maps;
 pub(crate) mod member;
 pub(crate) mod messages;
+pub(crate) mod packed;
 pub(crate) mod probation;
 pub(crate) mod queries;
 pub(crate) mod quorum;
@@ -49,6 +50,7 @@ use crate::protocol::line::LineView;
 use crate::protocol::locks::{LockRequest, LockView, LockedView};
 use crate::protocol::maps::{KvView, LiveMemberView, SnapshotView, ValueView, WriteView};
 use crate::protocol::messages::{LostView, MessageView};
+use crate::protocol::packed::PackedEntries;
 use crate::protocol::probation::MemberEntryView;
 use crate::protocol::queries::{IncomingQueryView, QuerySummaryView, QueryView, ReplyView, ResponseView};
 use crate::protocol::quorum::{DomainView, StatusView};
@@ -461,6 +463,9 @@ pub(crate) enum Reply {
     },
     KvEntry(KvView),
     KvEntries(Vec<KvView>),
+    /// The form in which the agent sends [`Self::KvEntries`].
+    #[serde(rename = "kv_entries", skip_deserializing)]
+    PackedKvEntries(PackedEntries),
     KvChanged(KvView),
     /// Announces the number of current values that the agent sends before it streams changes.
     Initial {

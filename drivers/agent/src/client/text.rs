@@ -150,6 +150,7 @@ fn unescaped_text(reply: &Reply) -> String {
             entry.value.as_ref().map_or_else(String::new, |value| value.escaped() + "\n")
         }
         Reply::KvEntries(entries) => entries_text(entries),
+        Reply::PackedKvEntries(entries) => entries_text(&entries.iter().collect::<Vec<_>>()),
         Reply::KvChanged(entry) => format!("changed    {}\n", entry.line()),
         Reply::Initial { values } => format!("initial    {values} current values follow\n"),
         Reply::MissedChanges { values: 0 } => {

@@ -10,6 +10,7 @@ use crate::base::label::quoted;
 use crate::member::control::Caller;
 use crate::member::handler::RequestHandler;
 use crate::protocol::maps::{KvView, WatchStart, WriteView};
+use crate::protocol::packed::PackedEntries;
 use crate::protocol::refusal::{Code, Refusal};
 use crate::protocol::{BUSY_DELETE_TIMEOUT, INITIAL_SYNC_TIMEOUT, Reply};
 
@@ -109,9 +110,11 @@ impl RequestHandler {
     pub(crate) fn kv_list(&self, prefix: &str) -> Result<Reply, Refusal> {
         self.bruit.kv().complete(INITIAL_SYNC_TIMEOUT);
         self.require_initial_sync()?;
-        let entries =
-            self.bruit.read(|node| node.kv().list(prefix).map(|entry| KvView::of(&entry)).collect());
-        Ok(Reply::KvEntries(entries))
+        Ok(Reply::PackedKvEntries(self.packed_entries(prefix)))
+    }
+
+    fn packed_entries(&self, prefix: &str) -> PackedEntries {
+        self.bruit.read(|node| node.kv().list(prefix).collect())
     }
 
     /// Fails until the initial KV sync is complete.
@@ -137,14 +140,16 @@ impl RequestHandler {
         let subscription = caller.subscribe()?;
         caller.disable_write_timeout()?;
 
-        let mut watch = self.bruit.kv().watch(prefix);
-        let current = watch.next_within(Duration::ZERO);
+        // The watch starts first, so it may repeat a listed change, but misses none.
+        let mut watch = self.bruit.kv().watch(prefix).changes_only();
+        let current = (start == WatchStart::Values).then(|| self.packed_entries(prefix));
+
         let send = |reply| caller.reply(reply);
         send(Reply::Listening {})?;
-        if let (WatchStart::Values, Some(KvUpdate::All(entries))) = (start, current) {
+        if let Some(entries) = current {
             send(Reply::Initial { values: entries.len() })?;
-            for entry in &entries {
-                send(Reply::KvChanged(KvView::of(entry)))?;
+            for entry in entries.iter() {
+                send(Reply::KvChanged(entry))?;
             }
         }
 

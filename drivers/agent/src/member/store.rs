@@ -1,7 +1,6 @@
 //! The agent's handlers for member map requests.
 
 use std::iter;
-use std::time::Duration;
 
 use bruit::core::store::Change;
 use bruit::core::{Node, Rejected};
@@ -95,19 +94,17 @@ impl RequestHandler {
         let subscription = caller.subscribe()?;
         caller.disable_write_timeout()?;
 
-        let mut watch = self.bruit.follow(prefix);
-        let first = watch.next_within(Duration::ZERO);
-        let current: Vec<_> = self.bruit.read(|node| match first {
-            Some(StoreUpdate::All(values)) if start == WatchStart::Values => values
-                .iter()
-                .map(|entry| ValueView::new(node, entry.owner, &entry.key, Some(entry)))
-                .collect(),
-            Some(_) | None => Vec::new(),
-        });
+        // The watch starts first, so it may repeat a listed change, but misses none.
+        let mut watch = self.bruit.follow(prefix).changes_only();
+        let list = |node: &Node| -> Vec<_> {
+            let values = node.store().values(prefix);
+            values.map(|value| ValueView::new(node, value.owner, &value.key, Some(&value))).collect()
+        };
+        let current = (start == WatchStart::Values).then(|| self.bruit.read(list));
 
         let send = |reply| caller.reply(reply);
         send(Reply::Listening {})?;
-        if start == WatchStart::Values {
+        if let Some(current) = current {
             send(Reply::Initial { values: current.len() })?;
             for value in current {
                 send(Reply::Changed(value))?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bruit_core::store::{Maps, Revision};
+use bruit_core::store::{Cursor, Maps, Revision};
 use bruit_core::{Member, NodeId};
 
 use crate::driver::Driver;
@@ -15,7 +15,7 @@ pub type MemberMap = BTreeMap<String, Vec<u8>>;
 /// An immutable snapshot of the members that are Alive or Suspect, each with the map of its current process.
 ///
 /// A restarted member has an empty map until its new process has published one. Values that the new process
-/// restored from its state directory count as published by it. See [`Maps::current`].
+/// restored from its state directory are omitted until it writes them again. See [`Maps::current`].
 #[derive(Debug)]
 pub struct LiveView {
     view: Arc<View>,
@@ -44,9 +44,17 @@ pub(crate) struct LiveFollower {
     prefix: String,
     /// The driver's change counters for the view and for the member maps, as of the last read.
     seen_versions: Option<(u64, u64)>,
-    last: Option<Arc<LiveView>>,
-    /// The revision of each map in `last`.
-    revisions: Vec<Option<Revision>>,
+    /// The end of the maps' changes, as of the last read.
+    cursor: Option<Cursor>,
+    /// The maps of the last snapshot. Once the reader has dropped that, they can be changed in place.
+    copies: BTreeMap<NodeId, MapCopy>,
+}
+
+/// The copy of one member's current map.
+struct MapCopy {
+    boot: u64,
+    revision: Option<Revision>,
+    map: Arc<MemberMap>,
 }
 
 /// Prints no payloads or values.
@@ -60,7 +68,7 @@ impl LiveFollower {
     /// Creates a reader that starts with the current snapshot.
     #[must_use]
     pub(crate) const fn new(prefix: String) -> Self {
-        Self { prefix, seen_versions: None, last: None, revisions: Vec::new() }
+        Self { prefix, seen_versions: None, cursor: None, copies: BTreeMap::new() }
     }
 
     /// Returns whether a member or a map may have changed since the last read.
@@ -74,39 +82,80 @@ impl LiveFollower {
         if !self.is_behind(driver) {
             return None;
         }
-        self.seen_versions = Some((driver.view_version(), driver.store_version()));
+        let seen = self.seen_versions.replace((driver.view_version(), driver.store_version()));
+        let mut has_changed = seen.is_none_or(|(view_version, _)| view_version != driver.view_version());
 
         let view = driver.view();
         let store = driver.node().store();
+        let changed_keys = self.take_changed_keys(store);
         let ids: Vec<NodeId> = view.live_members().map(|member| member.id).collect();
-        let (revisions, maps): (_, Vec<_>) = ids.iter().map(|id| self.read_map(*id, store)).unzip();
-        self.revisions = revisions;
+        self.copies.retain(|id, _| ids.binary_search(id).is_ok());
 
-        let is_same = |last: &Arc<LiveView>| {
-            last.view.version() == view.version()
-                && last.maps.iter().map(Arc::as_ptr).eq(maps.iter().map(Arc::as_ptr))
-        };
-        if self.last.as_ref().is_some_and(is_same) {
-            return None;
+        for member in view.live_members() {
+            let empty = || MapCopy { boot: member.boot, revision: None, map: Arc::default() };
+            let keys = changed_keys.as_ref().map(|keys| keys.get(&member.id).map_or(&[][..], Vec::as_slice));
+            let copy = self.copies.entry(member.id).or_insert_with(empty);
+            has_changed |= copy.update(member, &self.prefix, keys, store);
         }
 
-        self.last = Some(Arc::new(LiveView { view, maps, ids }));
-        self.last.clone()
+        let maps = || self.copies.values().map(|copy| Arc::clone(&copy.map)).collect();
+        has_changed.then(|| Arc::new(LiveView { view, maps: maps(), ids }))
     }
 
-    /// Returns a member's current map. Reuses the copy in the last snapshot if the map has not changed.
-    fn read_map(&self, id: NodeId, store: Maps<'_>) -> (Option<Revision>, Arc<MemberMap>) {
-        let revision = store.current_revision(id);
-        let values = || store.current(id, &self.prefix).map(|value| (value.key, value.bytes));
+    /// Returns each member's keys that have changed since the last read, unless they are too many to know.
+    fn take_changed_keys(&mut self, store: Maps<'_>) -> Option<BTreeMap<NodeId, Vec<String>>> {
+        let since = self.cursor.replace(store.cursor())?;
+        let mut keys: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for change in store.changes(&self.prefix, since).ok()? {
+            keys.entry(change.owner).or_default().push(change.key.into_owned());
+        }
+        Some(keys)
+    }
+}
 
-        let unchanged = self.last.as_ref().and_then(|last| {
-            let index = last.ids.binary_search(&id).ok()?;
-            let map = &last.maps[index];
-            let is_equal = || values().eq(map.iter().map(|(key, bytes)| (key.into(), bytes.into())));
-            (self.revisions[index] == revision || is_equal()).then(|| Arc::clone(map))
-        });
+impl MapCopy {
+    /// Makes this copy current, and returns whether that has changed it. `keys` are those that may differ, if known.
+    fn update(
+        &mut self,
+        member: &Member<'_>,
+        prefix: &str,
+        keys: Option<&[String]>,
+        store: Maps<'_>,
+    ) -> bool {
+        let revision = store.current_revision(member.id);
+        let is_same_map = self.boot == member.boot && self.revision.is_some() && revision.is_some();
+        self.boot = member.boot;
+        if std::mem::replace(&mut self.revision, revision) == revision {
+            return false;
+        }
 
-        let copy = || Arc::new(values().map(|(key, bytes)| (key.into_owned(), bytes.into_owned())).collect());
-        (revision, unchanged.unwrap_or_else(copy))
+        if let Some(keys) = keys.filter(|_| is_same_map) {
+            return self.update_keys(member.id, keys, store);
+        }
+
+        let values = || store.current(member.id, prefix).map(|value| (value.key, value.bytes));
+        let has_changed = !values().eq(self.map.iter().map(|(key, bytes)| (key.into(), bytes.into())));
+        if has_changed {
+            self.map =
+                Arc::new(values().map(|(key, bytes)| (key.into_owned(), bytes.into_owned())).collect());
+        }
+        has_changed
+    }
+
+    fn update_keys(&mut self, owner: NodeId, keys: &[String], store: Maps<'_>) -> bool {
+        let mut has_changed = false;
+        for key in keys {
+            let value = store.current(owner, key).next().filter(|value| value.key == *key);
+            if value.as_ref().map(|value| &*value.bytes) == self.map.get(key).map(Vec::as_slice) {
+                continue;
+            }
+
+            has_changed = true;
+            match value {
+                Some(value) => Arc::make_mut(&mut self.map).insert(key.clone(), value.bytes.into_owned()),
+                None => Arc::make_mut(&mut self.map).remove(key),
+            };
+        }
+        has_changed
     }
 }

@@ -27,6 +27,15 @@ impl<F: Follows> Follow<F> {
         Self { shared, waiter, follower: F::from_prefix(prefix) }
     }
 
+    /// Omits the current values, so that the watch starts with the next change and copies nothing.
+    ///
+    /// Call it before the first update. A reader that falls too far behind still gets a snapshot.
+    #[must_use]
+    pub fn changes_only(mut self) -> Self {
+        self.follower.skip_to(self.shared.read(F::cursor_of));
+        self
+    }
+
     /// Waits up to `within` for the next update. Returns `None` on timeout, or if the node has stopped.
     pub fn next_within(&mut self, within: Duration) -> Option<F::Update> {
         let started = Instant::now();

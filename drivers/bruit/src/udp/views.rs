@@ -48,8 +48,10 @@ impl Iterator for Views {
 /// A subscription to the live members with their maps: yields the current state, then the latest state after
 /// each change.
 ///
-/// Changes are coalesced while the reader is busy. A change costs one step per member, plus a copy of each
-/// map that has changed. The subscription ends when the node has stopped, and does not keep the node running.
+/// Changes are coalesced while the reader is busy. A change costs one step per member, and one for each changed
+/// key. A changed map is copied only if the reader still holds an earlier snapshot of it.
+///
+/// The subscription ends when the node has stopped, and does not keep the node running.
 #[derive(Debug)]
 pub struct LiveViews {
     shared: Arc<Shared<ThreadWakeUp>>,

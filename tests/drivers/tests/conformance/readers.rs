@@ -155,6 +155,11 @@ pub(crate) fn a_live_view_omits_values_written_before_a_member_restarted(kinds: 
     let map_of_c = |view: &LiveView| Arc::clone(view.get(c.id()).expect("c is live").1);
     assert!(Arc::ptr_eq(&map_of_c(&first), &map_of_c(&last)));
 
+    // A change must not reach a snapshot that the reader still holds.
+    put(&b, "app/serving");
+    let next = read_until(&|view| has(view, id, "app/serving"));
+    assert!(has(&next, id, "app/starting") && !has(&last, id, "app/serving"));
+
     a.stop();
     while views.next(Duration::MAX).is_some() {}
 }

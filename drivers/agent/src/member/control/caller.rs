@@ -1,7 +1,7 @@
 //! One connection to the control socket, served by its own thread. Every request on it gets a response.
 
 use std::cell::RefCell;
-use std::io::{self, BufRead as _, Write as _};
+use std::io::{self, BufRead as _, BufWriter, Write as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
@@ -24,6 +24,8 @@ pub(crate) const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const DISCONNECTED_MESSAGE: &str = "the client has disconnected";
 
 const READ_BYTES: usize = 8 * 1_024;
+/// A longer response is sent in pieces, so that its JSON is never in memory as a whole.
+const WRITE_BYTES: usize = 64 * 1_024;
 
 /// A client connection that is waiting for its next request, with any bytes that were read but not yet
 /// parsed.
@@ -121,7 +123,13 @@ impl<'a> Caller<'a> {
     }
 
     pub(super) fn send(&self, response: &Response) -> io::Result<()> {
-        (&self.stream).write_all(&response.to_line())
+        let mut writer = BufWriter::with_capacity(WRITE_BYTES, &self.stream);
+        let written = serde_json::to_writer(&mut writer, response).map_err(io::Error::from);
+        let flushed = written.and_then(|()| writer.write_all(b"\n")).and_then(|()| writer.flush());
+
+        // After a timeout, a dropped writer would wait for the client once more.
+        drop(writer.into_parts());
+        flushed
     }
 
     /// Sends an intermediate reply to the current request.
