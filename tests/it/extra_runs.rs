@@ -125,6 +125,25 @@ fn a_service_that_exits_with_a_rare_result_is_restarted() {
     assert_eq!(exit.expect_err("a broadcast is rejected").extra_runs, [ExtraRun::RareResults]);
 }
 
+#[test]
+#[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
+fn a_rare_result_excuses_no_exit_long_after_the_healing() {
+    let service = |_, ()| async move {
+        let bruit = Builder::from_env()?.connect().await?;
+        while !matches!(bruit.broadcast("tick", ""), Err(Rejected::Busy { .. })) {
+            tokio::time::sleep(millis(500)).await;
+        }
+        tokio::time::sleep(secs(55)).await;
+        services::Outcome::Err("a later error".into())
+    };
+
+    let test = bruit_sim::tokio::check(|| (), service).warm_up(secs(1)).seeds(4..10).within(secs(200));
+    let test = test.finally("time has passed", |run| run.now() > Time::from_secs(120));
+    let failure = test.shrink_for(Duration::ZERO).try_run().expect_err("the error is not excused");
+    assert_eq!(failure.violation.check, "the service returns no error");
+}
+
 #[derive(Debug, Default)]
 struct Sender {
     broadcasts: u32,

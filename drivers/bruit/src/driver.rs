@@ -18,7 +18,7 @@ use bruit_core::{
 
 use crate::base::clock::Clock;
 use crate::base::trouble::Trouble;
-use crate::base::waiters::{Topic, Waiters};
+use crate::base::waiters::{KeySpace, Topic, Waiters};
 use crate::disk::state::{Predecessor, StateDir, StateError};
 use crate::disk::writer::{STALL_MAX, Store, Unwritten};
 use crate::monitoring::log::{Circumstances, LogEvents, LogQueue};
@@ -394,6 +394,7 @@ impl Driver {
             if let Some(simulator) = self.environment.simulator() {
                 simulator.on_action(&action);
                 if let Action::Notify(notice) = &action
+                    && !self.is_unread_change(notice)
                     && let Some(rare) = simulator.replace(notice, &mut self.node)
                 {
                     action = Action::Notify(rare);
@@ -408,6 +409,20 @@ impl Driver {
             self.reseed(out);
         }
         result
+    }
+
+    /// Returns whether a notice reports changed keys that the application does not follow.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "only two notices report changed keys")]
+    fn is_unread_change(&self, notice: &Notice<'_>) -> bool {
+        let space = match notice {
+            Notice::KvChanged => KeySpace::Kv,
+            Notice::StoreChanged => KeySpace::Maps,
+            _ => return false,
+        };
+
+        let is_subscribed =
+            self.subscribers.readers.is_wanted(&DriverNotice::Node(notice.clone().into_owned()));
+        !(is_subscribed || self.app_notices.is_some() || self.waiters.has_key_watch(space))
     }
 
     /// Lets a simulator answer a command with a rare result, which the node never sees.

@@ -265,12 +265,12 @@ impl Record {
         }
     }
 
-    /// Records the failed writes and the unknown outcomes, which applications often handle wrongly.
+    /// Records the results of register requests. Failed writes and unknown outcomes have kinds of their own,
+    /// because applications often handle them wrongly.
     fn observe_outcomes(&mut self, event: &Happening<'_>) {
         for call in self.registers.observe(event, self.now) {
-            if !call.has_succeeded && call.may_be_write() {
-                self.add(Some(call.node), "register", call.text(), vec![call.node], Relevance::Always);
-            }
+            let kind = if !call.has_succeeded && call.may_be_write() { "register" } else { "result" };
+            self.add(Some(call.node), kind, call.text(), vec![call.node], Relevance::Always);
         }
 
         if let Happening::Notice { node, notice: Notice::RequestEnded { id, result } } = event
@@ -351,7 +351,7 @@ impl Story {
 
         let start = Line { at: Time::ZERO, node: None, kind: "start", text: record.start() };
         let kept = record.lines.iter().filter(is_relevant).map(|entry| entry.line.clone());
-        let mut lines = shorten(core::iter::once(start).chain(kept).collect());
+        let mut lines = shorten(core::iter::once(start).chain(kept).collect(), &violation.text);
 
         let line = |kind, node, text| Line { at: violation.at, node, kind, text };
         let writes = record.registers.pending().filter(|call| call.may_be_write()).take(OUTCOMES_MAX);

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bruit::errors::RequestError;
 use bruit::tokio::{Builder, Shard, ShardSet, TaskResult};
 use bruit_sim::faults::Kind;
+use bruit_sim::testing::ExtraRun;
 use bruit_sim::tokio::{Host, Test, check};
 use tokio::time::sleep;
 
@@ -131,4 +132,45 @@ fn delayed_requests_expose_a_write_that_checks_its_token_but_is_not_fenced() {
     let failure = test(false).delay_requests(SECOND / 2).try_run().unwrap_err();
     assert_eq!(failure.violation.check, "no count is written twice");
     test(true).delay_requests(SECOND / 2).run();
+}
+
+#[test]
+#[ignore = "long"]
+fn default_test_finds_a_write_that_is_not_fenced_and_its_report_shows_the_requests() {
+    let test = |is_fenced| {
+        check(Arc::<Mutex<Vec<u64>>>::default, move |_, written| counter(is_fenced, written))
+            .env("BRUIT_PRESET", "local")
+            .seeds(0..1)
+            .shrink_for(Duration::ZERO)
+            .always("no count is written twice", |run| {
+                run.state().lock().unwrap().split_last().is_none_or(|(last, earlier)| !earlier.contains(last))
+            })
+    };
+
+    let failure = test(false).try_run().unwrap_err();
+    assert_eq!(failure.extra_runs, [ExtraRun::DelayedRequests]);
+    let is_success = |text: &str| text.contains("count") && text.contains("completes");
+    assert!(failure.story.iter().any(|line| is_success(&line.text)), "{failure}");
+    test(true).run();
+}
+
+/// Sends an email whenever its clock has passed the time of the last one.
+async fn rate_limited(host: Host, sent: Arc<Mutex<Vec<SystemTime>>>) -> Result<(), Box<dyn Error>> {
+    let _bruit = Builder::from_env()?.connect().await?;
+    loop {
+        sleep(SECOND).await;
+        let mut sent = sent.lock().unwrap();
+        if sent.last().is_none_or(|last| *last < host.wall_clock()) {
+            sent.push(host.wall_clock());
+        }
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn clock_that_steps_hours_ahead_exposes_a_timestamp_from_the_future() {
+    let test = check(Arc::default, rate_limited).env("BRUIT_PRESET", "local").faults([Kind::ClockSteps]);
+    let test = test.progress("emails are sent", |run| run.state().lock().unwrap().len() as u64);
+    let failure = test.within(90 * SECOND).shrink_for(Duration::ZERO).try_run().unwrap_err();
+    assert_eq!(failure.violation.check, "emails are sent");
 }

@@ -85,6 +85,8 @@ pub(crate) struct Waiters(Arc<Mutex<Registry>>);
 struct Registry {
     topics: BTreeMap<Topic, BTreeMap<u64, Waker>>,
     created: u64,
+    /// The number of existing watches on each key space, whether or not they wait.
+    key_watches: BTreeMap<KeySpace, usize>,
     /// For each store with registered watchers, the position up to which no change has concerned them.
     examined: BTreeMap<KeySpace, Cursor>,
     /// That position for each watcher that has been woken, and has not read its changes yet.
@@ -149,7 +151,14 @@ impl Waiters {
     pub(crate) fn add(&self, topic: Topic) -> Waiter {
         let mut registry = self.lock();
         registry.created += 1;
+        if let Topic::Keys(space, _) = topic {
+            *registry.key_watches.entry(space).or_default() += 1;
+        }
         Waiter { waiters: self.clone(), topic, number: registry.created }
+    }
+
+    pub(crate) fn has_key_watch(&self, space: KeySpace) -> bool {
+        self.lock().key_watches.get(&space).is_some_and(|count| *count > 0)
     }
 
     pub(crate) fn wake(&self, topic: &Topic) {
@@ -264,6 +273,10 @@ impl Drop for Waiter {
     fn drop(&mut self) {
         let mut registry = self.waiters.lock();
         registry.skipped.remove(&self.number);
+        if let Topic::Keys(space, _) = self.topic {
+            registry.key_watches.entry(space).and_modify(|count| *count -= 1);
+        }
+
         let Some(wakers) = registry.topics.get_mut(&self.topic) else { return };
         wakers.remove(&self.number);
         if wakers.is_empty() {

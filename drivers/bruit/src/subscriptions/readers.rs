@@ -71,6 +71,10 @@ impl Readers {
         dropped + last.sender.push(notice) + self.shorten_longest_queues()
     }
 
+    pub(crate) fn is_wanted(&self, notice: &DriverNotice) -> bool {
+        self.open.iter().any(|reader| !reader.sender.is_abandoned() && (reader.notice_filter)(notice))
+    }
+
     /// Drops the oldest notice of each reader that is interested in `next`, and returns how many.
     pub(crate) fn drop_oldest_before(&self, next: &DriverNotice) -> u64 {
         let interested = self.open.iter().filter(|reader| (reader.notice_filter)(next));

@@ -15,7 +15,7 @@ pub(crate) struct RegisterCall {
     pub(crate) node: Index,
     pub(crate) since: Time,
     pub(crate) has_succeeded: bool,
-    /// `None` for a Tokio service, whose commands the simulator does not see.
+    /// `None` for a recovery.
     request: Option<RegisterRequest>,
     outcome: String,
 }
@@ -23,7 +23,7 @@ pub(crate) struct RegisterCall {
 impl RegisterCall {
     pub(crate) fn text(&self) -> String {
         let request =
-            self.request.as_ref().map_or_else(|| "register request".to_owned(), describe_register_request);
+            self.request.as_ref().map_or_else(|| "register recovery".to_owned(), describe_register_request);
         format!("{request}, submitted at {}, {}", self.since, self.outcome)
     }
 

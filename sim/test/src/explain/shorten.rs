@@ -4,6 +4,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::base::Index;
 use crate::timeline::Line;
 
 /// The number of lines up to which a timeline is filled with its latest events.
@@ -16,12 +17,15 @@ const KEY_EVENTS_MAX: usize = 3;
 pub(super) const OUTCOMES_MAX: usize = 8;
 /// The maximum number of shard changes, and of KV writes, that stay although no operation has caused them.
 const CHANGES_MAX: usize = 24;
+/// The maximum number of notes that stay because the message of the failure refers to them.
+const MENTIONED_MAX: usize = 12;
 /// A note or a write that occurs more often than this is routine.
 const REPETITIONS_MAX: usize = 8;
 /// The time after an operation in which a line counts as its effect.
 const EFFECT_TIME: Duration = Duration::from_secs(1);
 
-pub(super) fn shorten(lines: Vec<Line>) -> Vec<Line> {
+/// Shortens the timeline of a failure with this message.
+pub(super) fn shorten(lines: Vec<Line>, message: &str) -> Vec<Line> {
     if lines.len() <= LINES_MAX {
         return lines;
     }
@@ -29,6 +33,8 @@ pub(super) fn shorten(lines: Vec<Line>) -> Vec<Line> {
     let notable = without_routine(&lines);
     let mut kept = operations_and_effects(&lines, &notable);
     kept.extend(distant_causes(&lines, &notable));
+    kept.extend(mentioned_notes(&lines, message));
+    kept.extend((0..lines.len()).rev().filter(|at| lines[*at].kind == "result").take(OUTCOMES_MAX));
     kept.extend((lines.len() - CONTEXT_LINES..lines.len()).chain([0]));
 
     let room = LINES_MAX.saturating_sub(kept.len()).max(4 * CONTEXT_LINES);
@@ -50,7 +56,7 @@ pub(super) fn shorten(lines: Vec<Line>) -> Vec<Line> {
 /// Returns what the repetitions of a line have in common: its words, or the key of a write.
 fn pattern(line: &Line) -> Option<(String, bool)> {
     match line.kind {
-        "note" | "datagram" | "delivery" | "late" => {
+        "note" | "datagram" | "delivery" | "late" | "result" => {
             Some((line.text.replace(|c: char| c.is_ascii_digit(), ""), false))
         }
         "key" => Some((line.text.split(['"', ',']).next()?.to_owned(), is_local_write(line))),
@@ -90,6 +96,22 @@ fn operations_and_effects(lines: &[Line], notable: &BTreeSet<usize>) -> BTreeSet
         kept.extend(effects.take(1 + CONTEXT_LINES));
     }
     kept
+}
+
+/// Returns the words that can identify something, such as a job: those with a digit, except for members and times.
+fn identifiers(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|c: char| !c.is_alphanumeric() && c != '.').map(|word| word.trim_matches('.'));
+    words.filter(|word| {
+        word.contains(char::is_numeric) && !word.ends_with('s') && Index::parse(word).is_none()
+    })
+}
+
+/// Selects the latest notes that share an identifier with the message of the failure.
+fn mentioned_notes(lines: &[Line], message: &str) -> Vec<usize> {
+    let mentioned: BTreeSet<&str> = identifiers(message).collect();
+    let is_mentioned =
+        |line: &Line| line.kind == "note" && identifiers(&line.text).any(|word| mentioned.contains(word));
+    (0..lines.len()).rev().filter(|at| is_mentioned(&lines[*at])).take(MENTIONED_MAX).collect()
 }
 
 /// Selects the latest events of the kinds that can cause a much later failure.
@@ -135,7 +157,7 @@ mod tests {
             Line { at: Time::from_secs(at), node: None, kind, text }
         };
 
-        let kept = shorten((0..400).map(line).collect());
+        let kept = shorten((0..400).map(line).collect(), "");
         assert!([10, 30, 50].map(line).iter().all(|line| kept.contains(line)) && kept.len() < 20, "{kept:?}");
     }
 
@@ -146,9 +168,21 @@ mod tests {
             Line { at: Time::from_secs(at), node: None, kind, text: at.to_string() }
         };
         let kept: Vec<String> =
-            shorten((0..200).map(line).collect()).into_iter().map(|line| line.text).collect();
+            shorten((0..200).map(line).collect(), "").into_iter().map(|line| line.text).collect();
         assert!(kept.join(" ").contains("0 (95 lines omitted) 96 97 98 99 100 101"), "{kept:?}");
         assert_eq!(kept.last().map(String::as_str), Some("199"));
+    }
+
+    #[test]
+    fn notes_that_the_failure_mentions_are_kept() {
+        let line = |at| Line {
+            at: Time::from_secs(at),
+            node: None,
+            kind: "note",
+            text: format!("n1 ends job-{at}"),
+        };
+        let kept = shorten((0..400).map(line).collect(), "n1 has run job-117 twice, at 20s.");
+        assert!(kept.contains(&line(117)) && !kept.contains(&line(20)) && kept.len() < 20, "{kept:?}");
     }
 
     #[test]
@@ -158,7 +192,7 @@ mod tests {
                 if at % 20 == 10 { ("crash", "crashes") } else { ("notice", "holds the lock") };
             Line { at: Time::from_secs(at), node: None, kind, text: text.to_owned() }
         };
-        let kept = shorten((0..400).map(line).collect());
+        let kept = shorten((0..400).map(line).collect(), "");
 
         assert_eq!(kept.iter().filter(|line| line.is_fault()).count(), 20);
         assert!(kept.len() < 100, "{kept:?}");

@@ -3,13 +3,15 @@
 use core::time::Duration;
 
 use super::basic::PlanBuilder;
-use super::{Kind, pieces};
-use crate::base::Index;
+use super::{Act, Kind, Plan, pieces};
+use crate::base::{Index, Purpose, Random};
 use crate::kernel::{LeaderFault, Memory, Op};
 use crate::process::WallClock;
 
 /// The time from a shutdown signal until the process is killed. It is the default of Kubernetes.
 pub(super) const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(30);
+/// The share of the steps of a wall clock that go hours ahead, in parts per million.
+const FAR_STEP_PPM: u32 = 400_000;
 
 impl PlanBuilder {
     /// Generates the operations of one kind for an application test.
@@ -111,4 +113,19 @@ impl PlanBuilder {
         let at = self.random_start(lasts);
         self.act(at, op);
     }
+}
+
+/// Returns the plan with its step of a wall clock turned into one of hours, if its seed has such a step.
+///
+/// A step of a minute ends before the deadlines of a test, and so hides a timestamp from the future.
+pub(crate) fn with_far_clock_step(plan: &Plan) -> Option<Plan> {
+    let is_step = |act: &Act| matches!(act.op, Op::WallClock { clock, .. } if clock != WallClock::Right);
+    let mut random = Random::of(plan.seed, Purpose::Requests, 10);
+    let index = plan.acts.iter().position(is_step).filter(|_| random.chance(FAR_STEP_PPM))?;
+
+    let mut plan = plan.clone();
+    if let Op::WallClock { clock, .. } = &mut plan.acts[index].op {
+        *clock = WallClock::Ahead(Duration::from_hours(random.between(1, 12)));
+    }
+    Some(plan)
 }

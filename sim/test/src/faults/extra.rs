@@ -12,7 +12,9 @@ use crate::process::RareResult;
 
 /// The number of times at which rare results become due, for each member.
 const RARE_TIMES_PER_MEMBER_MAX: u64 = 8;
-/// An ordinary plan has up to 40 requests.
+/// The longest time for which a register request is held back.
+const REQUEST_DELAY_MAX: Duration = Duration::from_millis(500);
+/// An ordinary plan has up to 40 requests, apart from those during its long outages.
 const MANY_REQUESTS_MAX: u64 = 400;
 /// The requests of a group are at most this far apart, so that they overlap.
 const GROUP_SPREAD: Duration = Duration::from_millis(5);
@@ -36,10 +38,23 @@ pub(crate) fn add_rare_results(plan: &mut Plan) {
     for node in (0..plan.nodes).map(Index) {
         for _ in 0..random.between(1, RARE_TIMES_PER_MEMBER_MAX) {
             let at = time_in_faults(plan, &mut random);
-            let results = RareResult::ALL.iter().copied().filter(|_| random.chance(500_000)).collect();
-            plan.acts.push(Act { at, op: Op::RareResults { node, results } });
+            let results: Vec<_> =
+                RareResult::ALL.iter().copied().filter(|_| random.chance(500_000)).collect();
+            // Only the healing has an empty selection.
+            if !results.is_empty() {
+                plan.acts.push(Act { at, op: Op::RareResults { node, results } });
+            }
         }
     }
+}
+
+/// Delays the register requests of each member, from the start of the faults.
+pub(crate) fn add_request_delays(plan: &mut Plan) {
+    let delay = |node| Act {
+        at: Duration::ZERO,
+        op: Op::DelayRequests { node: Index(node), max: REQUEST_DELAY_MAX },
+    };
+    plan.acts.splice(..0, (0..plan.nodes).map(delay));
 }
 
 /// Adds about ten times the requests of an ordinary plan, in small groups.

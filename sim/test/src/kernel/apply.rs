@@ -193,7 +193,12 @@ impl<P: Process> Sim<P> {
             Op::CancelRequests { node } => self.cancel_requests(node),
             Op::StopIfApproved { node, within } => self.stop_if_approved(node, within),
             Op::RareResults { node, results } => {
-                self.cluster.entries[node.get()].host.rare_results.due = results.into_iter().collect();
+                let now = self.now();
+                self.cluster.entries[node.get()].host.rare_results.set_due(results, now);
+                Ok(())
+            }
+            Op::DelayRequests { node, max } => {
+                self.cluster.entries[node.get()].host.request_delay_max = max;
                 Ok(())
             }
             // The trial reads this operation from its plan.

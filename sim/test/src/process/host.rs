@@ -104,6 +104,8 @@ pub struct Host {
     /// The random numbers of the application.
     pub(crate) random: Option<Box<Random>>,
     pub(crate) rare_results: super::RareResults,
+    #[cfg_attr(not(feature = "tokio"), allow(dead_code, reason = "only the requests of a service can wait"))]
+    pub(crate) request_delay_max: Duration,
 }
 
 const _: () = assert!(core::mem::offset_of!(Host, tick_delay_max) <= 64);

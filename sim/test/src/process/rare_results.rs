@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use bruit_core::election::Leadership;
 use bruit_core::registers::{RegisterError, RegisterRequest, RegisterResponse, RegisterState};
 use bruit_core::requests::RequestFailure;
-use bruit_core::{Answer, Command, Node, Notice, Phase, Rejected};
+use bruit_core::{Answer, Command, Node, Notice, Phase, Rejected, Time};
 use serde::{Deserialize, Serialize};
 
 /// A documented result that ordinary faults hardly ever cause. Each has only the effects that it may have in
@@ -92,9 +92,27 @@ pub(crate) struct RareResults {
     intercepted_requests: u64,
     /// The boot number of the latest process that has deleted a KV key.
     deleting_boot: Option<u64>,
+    /// The time of the healing, which withdraws all results.
+    #[cfg_attr(not(feature = "tokio"), allow(dead_code, reason = "only a service can exit with an error"))]
+    healed_at: Option<Time>,
 }
 
 impl RareResults {
+    /// Replaces the results that are due.
+    pub(crate) fn set_due(&mut self, results: Vec<RareResult>, now: Time) {
+        self.healed_at = results.is_empty().then_some(now);
+        self.due = results.into_iter().collect();
+    }
+
+    /// Returns whether an earlier rare result can still be the reason for an exit.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn can_explain_exit(&self, now: Time) -> bool {
+        /// A service may get a result just before the healing, and needs this time for its shutdown.
+        const EXIT_TIME_MAX: core::time::Duration = core::time::Duration::from_secs(10);
+
+        self.healed_at.is_none_or(|at| now < at + EXIT_TIME_MAX)
+    }
+
     fn take(&mut self, result: RareResult) -> Option<RareResult> {
         self.due.take(&result)
     }

@@ -36,12 +36,12 @@ impl<P: Process + fmt::Debug + 'static> Runner<'_, P> {
     pub(super) fn try_extra(
         &self,
         seed: u64,
-        second_crashes: Vec<AimedPlan>,
+        aimed_runs: Vec<(ExtraRun, AimedPlan)>,
         progress: &Progress,
     ) -> Option<Found> {
-        for aimed in second_crashes.into_iter().take_while(|_| progress.has_time()) {
+        for (kind, aimed) in aimed_runs.into_iter().take_while(|_| progress.has_time()) {
             if let Some(found) = self.try_aimed_plan(aimed, Vec::new()) {
-                return Some(Found { extra_runs: vec![ExtraRun::CrashInRecovery], ..found });
+                return Some(Found { extra_runs: vec![kind], ..found });
             }
             progress.update(Summary::add_extra_run);
         }
@@ -75,6 +75,7 @@ impl<P: Process + fmt::Debug + 'static> Runner<'_, P> {
             (ExtraRun::RareResults, true),
             (ExtraRun::Deployment, !self.unlisted_deployment_faults().is_empty()),
             (ExtraRun::ManyRequests, self.target.has_workload()),
+            (ExtraRun::DelayedRequests, self.target.can_delay_requests()),
         ];
 
         // The aimed runs belong to even seeds, so this spreads the work.
@@ -124,8 +125,11 @@ impl<P: Process + fmt::Debug + 'static> Runner<'_, P> {
         if additions.contains(&ExtraRun::ManyRequests) {
             extra::add_many_requests(&mut plan);
         }
+        if additions.contains(&ExtraRun::DelayedRequests) {
+            extra::add_request_delays(&mut plan);
+        }
 
         plan.acts.sort_by_key(|act| act.at);
-        plan
+        self.with_far_clock_step(plan)
     }
 }

@@ -104,7 +104,7 @@ impl<P: Process + 'static> Options<P> {
 
     pub(crate) fn set_faults(&mut self, faults: impl IntoIterator<Item = Kind>) {
         self.faults = faults.into_iter().collect();
-        self.extra_runs.retain(|run| !matches!(run, ExtraRun::RareResults | ExtraRun::Deployment));
+        self.extra_runs.retain(|run| matches!(run, ExtraRun::CrashInRecovery | ExtraRun::ManyRequests));
     }
 
     pub(crate) fn remove_fault(&mut self, fault: Kind) {

@@ -94,7 +94,7 @@ impl<P: Process + fmt::Debug + 'static> Runner<'_, P> {
         if seed >= seeds.aimed_end.load(Ordering::Relaxed) {
             return None;
         }
-        let second_crashes = match self.try_aimed(seed, progress) {
+        let aimed_runs = match self.try_aimed(seed, progress) {
             Ok(plans) => plans,
             Err(found) => {
                 seeds.aimed_end.fetch_min(seed, Ordering::Relaxed);
@@ -106,7 +106,7 @@ impl<P: Process + fmt::Debug + 'static> Runner<'_, P> {
         if seed >= seeds.extra_end.load(Ordering::Relaxed) {
             return None;
         }
-        let found = self.try_extra(seed, second_crashes, progress)?;
+        let found = self.try_extra(seed, aimed_runs, progress)?;
         seeds.extra_end.fetch_min(seed, Ordering::Relaxed);
         Some(found)
     }

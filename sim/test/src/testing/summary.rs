@@ -94,7 +94,9 @@ impl fmt::Display for Unaimed {
         f.write_str(match self {
             Self::OtherSeed => "only every fourth seed has them",
             Self::Budget => "the budget has left no time for them",
-            Self::NoSteps => "no step was visible in the state's `Debug` text; mark the steps with notes",
+            Self::NoSteps => {
+                "no step was visible in the calm seconds after the warm-up; add a workload, or mark steps with notes"
+            }
             Self::NoOutages => "the test has no workload, crashes, pauses or isolation",
             Self::Aged => "an `aged` test has none",
             Self::TurnedOff => "they are turned off",

@@ -117,7 +117,6 @@ impl Service {
         let host = self.host(index);
         let mut state = self.machine.state();
         state.variables = world.settings.environment(&host);
-        state.request_delay_max = world.settings.request_delay_max;
         let seed = state.random.seed();
         drop(state);
 
@@ -137,6 +136,7 @@ impl Service {
         let mut state = self.machine.state();
         state.wall_nanos =
             io.host.wall.nanos(io.now, io.host.boots).saturating_add(self.world.settings.wall_offset_nanos);
+        state.request_delay_max = self.world.settings.request_delay_max.max(io.host.request_delay_max);
         state.update_disk(|| io.is_writing());
         mem::swap(&mut state.rare_results, &mut io.host.rare_results);
         drop(state);
@@ -183,7 +183,10 @@ impl Service {
 
         if let Some(result) = result {
             // Exiting is a valid way to handle a rare result, and a service may wrap the error in any way.
-            let is_excused = self.machine.state().has_had_rare_result;
+            let state = self.machine.state();
+            let is_excused = state.has_had_rare_result && state.rare_results.can_explain_exit(io.now);
+            drop(state);
+
             if let Err(error) = result
                 && !is_excused
             {
@@ -248,6 +251,7 @@ impl Service {
                 Output::Action(action) => _ = io.act(BRUIT_PORT, iter::once(action)),
                 Output::Note(text) => io.note(text),
                 Output::Injected(result) => io.report_injection(result),
+                Output::Requested(request) => io.report_request(request),
             }
         }
     }

@@ -119,6 +119,14 @@ impl Target<Service> for ServiceTest {
         self.workload.is_some()
     }
 
+    fn can_delay_requests(&self) -> bool {
+        true
+    }
+
+    fn schedule_prefix(&self) -> Option<&'static str> {
+        Some(bruit::internal::schedule::KEY_PREFIX)
+    }
+
     fn nondeterminism_message(&self) -> String {
         let tokio = if cfg!(tokio_unstable) {
             "Look"

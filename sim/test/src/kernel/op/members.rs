@@ -84,6 +84,7 @@ impl Op {
             | Self::ShardRequest { node, .. }
             | Self::CancelRequests { node }
             | Self::RareResults { node, .. }
+            | Self::DelayRequests { node, .. }
             | Self::StopIfApproved { node, .. }
             | Self::Expect {
                 that: Assertion::Holds { node, .. } | Assertion::Leads(node) | Assertion::Votes(node),

@@ -108,4 +108,5 @@ names! {
     CancelRequests => "cancel-requests",
     StopIfApproved => "stop-if-approved",
     RareResults => "rare-results",
+    DelayRequests => "delay-requests",
 }

@@ -1,0 +1,42 @@
+//! Records the register requests of a rehearsal.
+
+use core::cell::RefCell;
+use std::rc::Rc;
+
+use bruit_core::Time;
+
+use crate::base::Index;
+use crate::kernel::{Check, Cluster, Happening, Violation};
+use crate::process::Process;
+
+/// Clones share the recording.
+#[derive(Clone, Default)]
+pub(super) struct Requests(Rc<RefCell<Vec<Request>>>);
+
+#[derive(Clone)]
+pub(super) struct Request {
+    pub(super) node: Index,
+    pub(super) at: Time,
+    key: String,
+    is_write: bool,
+}
+
+impl Requests {
+    pub(super) fn writes(&self) -> Vec<Request> {
+        self.0.borrow().iter().filter(|request| request.is_write).cloned().collect()
+    }
+
+    pub(super) fn has_key_with(&self, prefix: &str) -> bool {
+        self.0.borrow().iter().any(|request| request.key.starts_with(prefix))
+    }
+}
+
+impl<P: Process> Check<Cluster<P>> for Requests {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
+        if let Happening::RegisterRequested { node, request } = *happening {
+            let key = request.key.clone();
+            self.0.borrow_mut().push(Request { node, at: cluster.now(), key, is_write: request.is_write() });
+        }
+        Ok(())
+    }
+}
