@@ -44,8 +44,6 @@ struct Entry<T> {
     timeout: Duration,
     /// The longest wait without an overload.
     wait_max: Duration,
-    /// The request is not submitted before this time. It never decreases from one entry to the next.
-    ready_at: Time,
 }
 
 impl<T> Entry<T> {
@@ -71,20 +69,10 @@ impl<T> RequestQueue<T> {
     /// Adds a request that must end `within` some time. Without one, it may wait for the default timeout, and
     /// then gets that time again at the node.
     pub fn push(&mut self, request: T, within: Option<Duration>, now: Time) {
-        self.push_delayed(request, within, Duration::ZERO, now);
-    }
+        let timeout = within.unwrap_or(self.default_timeout);
+        let wait_max = if within.is_some() { timeout / 2 } else { timeout };
 
-    /// Like [`push`](Self::push), for a simulator that holds the request back as if its thread were not scheduled.
-    #[doc(hidden)]
-    pub fn push_delayed(&mut self, request: T, within: Option<Duration>, delay: Duration, now: Time) {
-        let previous = self.entries.last_key_value().map_or(now, |(_, entry)| entry.ready_at);
-        let ready_at = previous.max(now + delay);
-        let (since, timeout, wait_max) = match within {
-            Some(timeout) => (now, timeout, timeout / 2),
-            None => (ready_at, self.default_timeout, self.default_timeout),
-        };
-
-        let entry = Entry { request, since, timeout, wait_max, ready_at };
+        let entry = Entry { request, since: now, timeout, wait_max };
         self.last_serial += 1;
         self.deadlines.insert((entry.deadline(self.overloaded_up_to), self.last_serial));
         self.entries.insert(self.last_serial, entry);
@@ -101,8 +89,7 @@ impl<T> RequestQueue<T> {
             return Some(Dequeued::Expired(request));
         }
 
-        let (&serial, _) =
-            self.entries.first_key_value().filter(|(_, oldest)| has_room && oldest.ready_at <= now)?;
+        let (&serial, _) = self.entries.first_key_value().filter(|_| has_room)?;
         self.remove(serial).map(|entry| Dequeued::Ready(entry.request))
     }
 
@@ -124,10 +111,8 @@ impl<T> RequestQueue<T> {
 
     /// Returns when [`pop`](Self::pop) must be called even without a step of the node.
     #[must_use]
-    pub fn next_deadline(&self, has_room: bool) -> Option<Time> {
-        let (_, oldest) = self.entries.first_key_value()?;
-        let (deadline, _) = *self.deadlines.first()?;
-        Some(if has_room { deadline.min(oldest.ready_at) } else { deadline })
+    pub fn next_deadline(&self) -> Option<Time> {
+        self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
     /// Returns whether no request waits.
@@ -169,11 +154,11 @@ mod tests {
         }
         assert_eq!(expired(&mut queue, 499), []);
         assert_eq!(expired(&mut queue, 500), [Expired('a'), Expired('b')]);
-        assert_eq!(queue.next_deadline(false), Some(at(550)));
+        assert_eq!(queue.next_deadline(), Some(at(550)));
 
         assert_eq!(queue.pop(true, at(510)), Some(Ready('c')));
         queue.push('d', SECOND, at(600));
-        assert_eq!(queue.next_deadline(false), Some(at(1_100)));
+        assert_eq!(queue.next_deadline(), Some(at(1_100)));
     }
 
     // Rule I16.
@@ -185,16 +170,5 @@ mod tests {
 
         assert_eq!(expired(&mut queue, 9_999), [Expired('b')]);
         assert_eq!(expired(&mut queue, 10_000), [Expired('a')]);
-    }
-
-    #[test]
-    fn delayed_request_is_not_overtaken() {
-        let mut queue = RequestQueue::new(Duration::from_secs(10));
-        queue.push_delayed('a', None, Duration::from_secs(20), at(0));
-        queue.push('b', None, at(0));
-
-        assert_eq!(queue.pop(true, at(19_999)), None);
-        assert_eq!(queue.next_deadline(true), Some(at(20_000)));
-        assert_eq!([(); 2].map(|()| queue.pop(true, at(20_000))), [Some(Ready('a')), Some(Ready('b'))]);
     }
 }

@@ -1,6 +1,6 @@
 //! The callers of register requests, and the queue of the requests that exceed the node's limit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,6 +59,9 @@ impl Caller {
 #[derive(Debug)]
 pub(super) struct RegisterCallers {
     pub(super) queue: RequestQueue<(RegisterRequest, Caller)>,
+    /// The requests that a simulator holds back as if their threads were not scheduled, each with the end of its
+    /// delay. They enter the queue in order, and its timeout starts only then.
+    pub(super) delayed: VecDeque<(Time, RegisterRequest, Caller)>,
     pub(super) in_flight: BTreeMap<RequestId, Caller>,
     pub(super) updates: Updates,
     /// When the leader last finished a request of this member.
@@ -71,6 +74,7 @@ impl RegisterCallers {
     pub(super) fn new(default_timeout: Duration) -> Self {
         Self {
             queue: RequestQueue::new(default_timeout),
+            delayed: VecDeque::new(),
             in_flight: BTreeMap::new(),
             updates: Updates::default(),
             served_at: None,

@@ -127,8 +127,24 @@ impl Driver {
     fn queue_register_request(&mut self, request: RegisterRequest, caller: Caller) {
         let now = self.clock.now();
         let delay = self.environment.simulator().and_then(Simulator::request_delay).unwrap_or_default();
+        if delay.is_zero() && self.callers.registers.delayed.is_empty() {
+            self.enter_queue(request, caller, now);
+        } else {
+            self.callers.registers.delayed.push_back((now + delay, request, caller));
+        }
+    }
+
+    fn enter_queue(&mut self, request: RegisterRequest, caller: Caller, now: Time) {
         let within = caller.waits_until.map(|until| until.since(now));
-        self.callers.registers.queue.push_delayed((request, caller), within, delay, now);
+        self.callers.registers.queue.push((request, caller), within, now);
+    }
+
+    fn release_delayed_requests(&mut self) {
+        while let Some((_, request, caller)) =
+            self.callers.registers.delayed.pop_front_if(|(until, ..)| *until <= self.clock.now())
+        {
+            self.enter_queue(request, caller, self.clock.now());
+        }
     }
 
     fn has_room_for_register_request(&self) -> bool {
@@ -137,8 +153,8 @@ impl Driver {
 
     pub(super) fn next_register_deadline(&self) -> Option<Time> {
         let callers = &self.callers.registers;
-        let queue = callers.queue.next_deadline(self.has_room_for_register_request());
-        queue.into_iter().chain(callers.updates.next_deadline()).min()
+        let delayed = callers.delayed.front().map(|(until, ..)| *until);
+        [delayed, callers.queue.next_deadline(), callers.updates.next_deadline()].into_iter().flatten().min()
     }
 
     /// Fails the queued requests that have timed out, and submits those that the node has capacity for.
@@ -147,6 +163,7 @@ impl Driver {
             return;
         }
 
+        self.release_delayed_requests();
         while !(self.callers.registers.queue.is_empty() && self.callers.registers.updates.is_quiet()) {
             self.continue_updates();
 
@@ -288,7 +305,9 @@ impl Driver {
         }
 
         let stopped = RegisterError::from(ErrorKind::Rejected(Rejected::Stopped));
-        for (_, caller) in self.callers.registers.queue.drain() {
+        let delayed =
+            std::mem::take(&mut self.callers.registers.delayed).into_iter().map(|(.., caller)| caller);
+        for caller in self.callers.registers.queue.drain().map(|(_, caller)| caller).chain(delayed) {
             self.finish_register_request(caller, Err(stopped.clone()));
         }
         self.callers.registers.updates.fail_all(&stopped);

@@ -165,7 +165,7 @@ impl RegisterCallers {
             }
         }
 
-        if let Some(deadline) = self.queue.next_deadline(has_room(cx)).filter(|at| *at < self.queue_timer) {
+        if let Some(deadline) = self.queue.next_deadline().filter(|at| *at < self.queue_timer) {
             self.queue_timer = deadline;
             // The microsecond covers the rounding of the timer.
             cx.set_timer(deadline.since(now).as_secs_f64() + 1e-6, Timer::Register(RegisterTimer::Queue));
