@@ -32,8 +32,9 @@ pub fn slots(bytes: &[u8]) {
             break;
         }
         // Select the storage slot by the low four bits, so that adding a slot does not change the meaning of
-        // most stored inputs.
-        let slot = Slot::ALL[choices.position(16) % Slot::ALL.len()];
+        // most stored inputs. The highest bytes select the later slots.
+        let byte = usize::from(choices.byte());
+        let slot = *Slot::ALL.get(16 + (255 - byte)).unwrap_or(&Slot::ALL[byte % 16]);
         choices.patch(voters.disks[0].entry(slot).or_default());
     }
 

@@ -31,7 +31,7 @@ pub struct StoreConfig {
     /// a delta. Deleted keys never reappear, however short this time is.
     pub grace: Duration,
     /// The delay between a change to the local member map or the KV store and its write to disk. Zero
-    /// disables persistence. The data goes to [`Slot::Map`](crate::Slot) and [`Slot::Kv`](crate::Slot).
+    /// disables persistence. The data goes to the map and KV [slots](crate::Slot).
     ///
     /// Default 1 second (not benchmarked). Each write contains the whole member map. Changes since the last
     /// write to disk are lost if the process fails before they have replicated.
@@ -56,6 +56,12 @@ const fn kv_grace() -> Duration {
 }
 
 impl StoreConfig {
+    /// Returns how long changes wait for an unconfirmed write of a whole table or map, which they would have to repeat.
+    /// That write may keep failing on a full disk, where a later and smaller one fits.
+    pub(crate) fn snapshot_patience(&self) -> Duration {
+        self.persist_after.saturating_mul(10)
+    }
+
     pub(super) const fn standard() -> Self {
         Self {
             quota_bytes: 16 * 1_024 * 1_024,       // not benchmarked

@@ -46,6 +46,7 @@ struct Snapshot {
     version: u64,
     /// The serial of its write, until that is confirmed.
     awaited_serial: Option<u64>,
+    written_at: Time,
     /// Its size, less all writes of changes since. A new snapshot is cheaper once that is used up.
     bytes_left: usize,
 }
@@ -72,7 +73,11 @@ impl Store {
 
     /// Persists the changes, unless a slow disk still writes a snapshot, which they would have to repeat.
     pub(super) fn on_persist_due(&mut self, cx: &mut Ctx<'_>) {
-        if self.local.disk.snapshot.as_ref().is_some_and(|snapshot| snapshot.awaited_serial.is_some()) {
+        let is_awaited = |snapshot: &Snapshot| {
+            snapshot.awaited_serial.is_some()
+                && cx.now.since(snapshot.written_at) < cx.config.store.snapshot_patience()
+        };
+        if self.local.disk.snapshot.as_ref().is_some_and(is_awaited) {
             self.arm_local_timers(cx);
         } else {
             self.persist(cx);
@@ -108,6 +113,7 @@ impl Store {
                 hash: MapFiles::hash_of(&bytes),
                 version: map.version,
                 awaited_serial: disk.exists.then_some(serial),
+                written_at: cx.now,
                 bytes_left: bytes.len(),
             });
 
@@ -165,6 +171,11 @@ impl Store {
 }
 
 impl Disk {
+    /// Forgets the snapshot, because a process that was resumed from memory may have found a later one on its disk.
+    pub(super) const fn on_new_epoch(&mut self) {
+        self.snapshot = None;
+    }
+
     /// Counts `map` as written, and returns the serial of its write.
     const fn begin_write(&mut self, map: &Map) -> u64 {
         self.written = map.version;

@@ -6,6 +6,11 @@ use serde::{Serialize, Serializer};
 
 use super::maps::KvView;
 
+/// A buffer above this size grows to [`MAPPED_BYTES`] in one step.
+const SMALL_BYTES_MAX: usize = 64 * 1_024;
+/// glibc may keep a smaller allocation after it is freed. Pages that are never written take no memory.
+const MAPPED_BYTES: usize = 32 << 20;
+
 /// In JSON, this is an array of [`KvView`]s.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PackedEntries {
@@ -34,6 +39,9 @@ impl<'a> FromIterator<Entry<'a>> for PackedEntries {
         for entry in entries {
             postcard::to_extend(&entry, &mut packed.bytes).expect("an entry is plain data");
             packed.len += 1;
+            if packed.bytes.len() > SMALL_BYTES_MAX {
+                packed.bytes.reserve(MAPPED_BYTES.saturating_sub(packed.bytes.len()));
+            }
         }
         packed
     }

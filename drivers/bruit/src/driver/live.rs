@@ -125,12 +125,13 @@ impl MapCopy {
         let revision = store.current_revision(member.id);
         let is_same_map = self.boot == member.boot && self.revision.is_some() && revision.is_some();
         self.boot = member.boot;
-        if std::mem::replace(&mut self.revision, revision) == revision {
-            return false;
-        }
+        let has_same_revision = std::mem::replace(&mut self.revision, revision) == revision;
 
         if let Some(keys) = keys.filter(|_| is_same_map) {
             return self.update_keys(member.id, keys, store);
+        }
+        if has_same_revision {
+            return false;
         }
 
         let values = || store.current(member.id, prefix).map(|value| (value.key, value.bytes));

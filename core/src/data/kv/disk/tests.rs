@@ -258,6 +258,36 @@ fn small_change_after_large_import_is_durable_within_a_second() {
 
 // Rule D14.
 #[test]
+fn change_after_a_bulk_change_waits_for_its_table_but_not_beyond_a_stop_or_ten_seconds() {
+    let tick_for = |host: &mut Host, time| {
+        let end = host.now + time;
+        while let Some(wake) = host.node.next_wake().filter(|wake| *wake <= end) {
+            host.now = host.now.max(wake);
+            host.handle(Event::Tick);
+        }
+    };
+
+    for leaves in [false, true] {
+        let mut host = Host::new(config());
+        for batch in 0..5 {
+            host.write((0..1_000).map(|key| Write::put(format!("{batch}/{key}"), "1")).collect());
+        }
+        tick_for(&mut host, 2 * SECOND);
+        host.write(Vec::from([Write::put("flag", "on")]));
+        tick_for(&mut host, 2 * SECOND);
+        assert!(host.pending.values().all(|write| !write.values.contains_key("flag")));
+
+        if leaves {
+            host.handle(Event::Command(Command::Leave { within: SECOND }));
+        }
+        tick_for(&mut host, if leaves { 2 * SECOND } else { 10 * SECOND });
+        host.sync(Slot::Kv);
+        assert_eq!(values(&host.restored()).len(), 5_001);
+    }
+}
+
+// Rule D14.
+#[test]
 fn node_without_a_disk_does_not_repeat_its_unconfirmed_changes() {
     let mut lan = crate::tests::lan::Lan::with(1, &config());
     for key in 0..10 {

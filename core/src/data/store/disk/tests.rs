@@ -129,6 +129,17 @@ fn stop_stores_the_changes_that_wait_for_a_snapshot() {
 
 // Rule D7.
 #[test]
+fn snapshot_that_is_never_confirmed_is_replaced() {
+    let mut host = Host::new();
+    host.write(Write::put("long", [1; 30_000]));
+    host.run(2 * SECOND);
+    host.write(Write::delete("long"));
+    host.run(12 * SECOND);
+    assert!(!host.pending[&Slot::Map].2.contains_key("long"));
+}
+
+// Rule D7.
+#[test]
 fn crash_after_any_write_restores_the_latest_durable_map() {
     let mut rng = Rng::new([1; 32], Stream::Kv);
     let mut below = move |end: u64| rng.next_u64() % end;

@@ -50,10 +50,19 @@ impl Lan {
             let stored = self.stored.iter().rfind(|(by, slot, ..)| (*by, *slot) == (id, wanted));
             stored.map(|(.., bytes)| (wanted, bytes.clone()))
         };
-        [Slot::Epoch, Slot::Roster, Slot::Map, Slot::Kv, Slot::KvRecent, Slot::KvLatest, Slot::Generations]
-            .into_iter()
-            .filter_map(latest)
-            .collect()
+        [
+            Slot::Epoch,
+            Slot::Roster,
+            Slot::Map,
+            Slot::MapRecent,
+            Slot::Kv,
+            Slot::KvRecent,
+            Slot::KvLatest,
+            Slot::Generations,
+        ]
+        .into_iter()
+        .filter_map(latest)
+        .collect()
     }
 
     fn restart(&mut self, id: u64, epoch: u64, restored: Slots) {

@@ -57,7 +57,11 @@ impl FileId for Slot {
     fn backoff(&self) -> Backoff {
         Backoff::new(
             RETRY_DELAY,
-            if matches!(self, Self::Map | Self::Kv) { RETRY_DELAY_MAX } else { RETRY_DELAY },
+            if matches!(self, Self::Map | Self::MapRecent | Self::Kv) {
+                RETRY_DELAY_MAX
+            } else {
+                RETRY_DELAY
+            },
         )
     }
 }

@@ -223,7 +223,8 @@ fn a_large_withheld_map_reaches_members_of_its_origin() {
         lan.restart(id, 9, staging.disk(id));
     }
     lan.run(5_000);
-    assert_eq!(lan.nodes[&2].store().current(NodeId(1), "").count(), 20);
+    let store = lan.nodes[&2].store();
+    assert_eq!((store.map(NodeId(1), "").count(), store.current(NodeId(1), "").count()), (20, 0));
 }
 
 #[test]
