@@ -211,6 +211,13 @@ impl Membership {
     /// Sends a Join with the local record to an address, and notes that a JoinEcho is expected from there.
     pub(in crate::membership::swim) fn send_join(&mut self, to: SocketAddr, cookie: u64, cx: &mut Ctx<'_>) {
         self.join_targets.update(to, JoinTarget::note_join_sent);
+
+        // Only a Join from the main port can correct the learned port. The response to another one starts the count
+        // again, so that every Join without the address could otherwise leave from a new port.
+        if self.members.local.has_learned_addr {
+            self.join_targets
+                .update(to, |target| target.uses_new_port &= target.tries != TRIES_WITH_ADDRESS + 1);
+        }
         self.join_targets.last_join_to = Some(to);
 
         // An address can be both a seed and a hint, and the hint may be dropped before the echo arrives.

@@ -68,6 +68,24 @@ fn epoch_from_clock_decades_ahead_is_accepted() {
     assert_all_alive(&lan, 1..=3);
 }
 
+// Rule B18.
+#[test]
+fn member_behind_a_nat_that_rewrites_ports_joins_whichever_join_is_answered_first() {
+    for outage_ms in (0..8_000).step_by(500) {
+        let mut lan = Lan::with_hosts();
+        lan.maps_new_ports = true;
+        lan.nat.insert(2, SocketAddr::new(addr(102).ip(), 40_000));
+        lan.set_broken_links([(1, 2)]);
+        lan.spawn(1, addr(1), vec![addr(1)], &Config::lan("test"));
+        lan.spawn(2, parse_addr(ANY), vec![addr(1)], &Config::lan("test"));
+        lan.run(outage_ms);
+
+        lan.broken.clear();
+        lan.run(30_000);
+        assert_eq!(lan.member_state(1, 2), Some(MemberState::Alive), "after an outage of {outage_ms} ms");
+    }
+}
+
 // Rule B10.
 #[test]
 #[ignore = "long"]
