@@ -364,7 +364,7 @@ impl RegisterState {
         };
 
         match self {
-            Self::Unused => "not in use; the first write creates them".into(),
+            Self::Unused => "not in use yet".into(),
             Self::Serving => "serving".into(),
             Self::NoLeader => {
                 "no leader is serving them; check that a majority of the voters is running".into()

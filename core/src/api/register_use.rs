@@ -8,7 +8,7 @@ use crate::api::generation::Generation;
 /// What is known about earlier registers. Knowledge only grows, so the greater value wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum RegisterUse {
-    /// No registers are known, so the first write creates them.
+    /// No registers are known, so the first request creates them.
     #[default]
     None,
     /// A forced roster has dropped the voters that would know. Only a recovery creates the registers, but a

@@ -22,8 +22,8 @@ pub(crate) struct FenceArgs {
 /// The changes and the conditions of an atomic write.
 #[derive(Debug, Args)]
 pub(crate) struct WriteArgs {
-    /// Set this key to this value.
-    #[arg(long, num_args = 2, value_names = ["KEY", "VALUE"], allow_negative_numbers = true, required_unless_present = "delete")]
+    /// Set this key to this value. The value - reads raw bytes from standard input.
+    #[arg(long, num_args = 2, value_names = ["KEY", "VALUE"], allow_hyphen_values = true, required_unless_present = "delete")]
     pub(crate) put: Vec<String>,
     /// Delete this key.
     #[arg(long, value_name = "KEY")]
@@ -62,7 +62,7 @@ pub(crate) enum RegisterCommand {
         /// The key, at most 255 bytes.
         #[arg(value_parser = key)]
         key: String,
-        /// The value, or - to read raw bytes from standard input. At most 64 KiB.
+        /// The value, or - to read raw bytes from standard input. 64 KiB always fit.
         #[arg(allow_negative_numbers = true)]
         value: OsString,
         /// Write only if the register currently has this version (compare-and-set).
@@ -90,7 +90,7 @@ pub(crate) enum RegisterCommand {
     /// Change several registers atomically, and print their new version.
     ///
     /// Either all conditions hold and all changes happen, or nothing changes. Each option can be repeated. The keys
-    /// and values take at most 64 KiB together.
+    /// and values take at most 65 KiB together.
     Write(WriteArgs),
     /// List registers with their values and versions.
     List {

@@ -6,7 +6,7 @@ use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 /// Commands of other tools, each with a tip that names bruit's equivalent.
-const COMMAND_TIPS: [(&str, &str); 16] = [
+const COMMAND_TIPS: [(&str, &str); 18] = [
     ("event", BROADCAST_TIP),
     ("publish", BROADCAST_TIP),
     (
@@ -25,6 +25,11 @@ const COMMAND_TIPS: [(&str, &str); 16] = [
     ("maint", "`bruit tags set` labels a member, and `bruit resign` prevents it from becoming the leader"),
     ("operator", VOTERS_TIP),
     ("raft", VOTERS_TIP),
+    ("txn", "`bruit register write` changes several registers atomically"),
+    (
+        "lease",
+        "`bruit lock` holds a lock while a command runs, and `bruit kv put --ttl` writes a key that expires",
+    ),
     ("backup", BACKUP_TIP),
     ("restore", RESTORE_TIP),
 ];

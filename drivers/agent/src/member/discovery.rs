@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use bruit::core::Write;
+use bruit::core::{Node, Write};
 use bruit::membership::LiveView;
 
 use crate::base::bytes::Bytes;
+use crate::base::label::quoted;
 use crate::member::control::Caller;
 use crate::member::handler::RequestHandler;
 use crate::protocol::Reply;
 use crate::protocol::maps::LiveMemberView;
-use crate::protocol::refusal::Refusal;
+use crate::protocol::refusal::{Code, Refusal};
 
 impl RequestHandler {
     /// Keeps a value in this member's map until the client disconnects or the node stops.
@@ -18,6 +19,14 @@ impl RequestHandler {
         let value: Arc<[u8]> =
             value.to_vec().ok_or_else(|| Refusal::invalid("the value is not hexadecimal"))?.into();
         let subscription = caller.subscribe()?;
+
+        // The end of this connection would delete a value that was meant to stay.
+        let is_permanent =
+            |node: &Node| node.store().get(node.id(), key).is_some_and(|value| value.life.is_none());
+        if self.bruit.read(is_permanent) {
+            let text = format!("{} has a permanent value in this member's map; delete it first", quoted(key));
+            return Err(Refusal::new(Code::Conflict, text));
+        }
 
         let mut all = self.publications.lock();
         self.bruit

@@ -24,6 +24,11 @@ use crate::protocol::line::LineView;
 
 /// The `tracing` target of the agent's log lines.
 const LOG_TARGET: &str = "bruit::agent";
+/// The target of the library's lines about certificates. They have no notice from which the agent could log them.
+const TLS_TARGET: &str = "bruit::tls";
+
+/// The name of this member, as of the first line.
+static AGENT: OnceLock<String> = OnceLock::new();
 
 /// The handle for changing the log level at run time.
 static LEVEL: OnceLock<Handle<LevelFilter, Registry>> = OnceLock::new();
@@ -84,6 +89,8 @@ pub(crate) fn set_level(level: LogLevel) {
 pub(crate) fn emit(agent: &str, line: &Line, at_ms: u64) {
     let Line { event, text, fields, level } = line;
     let fields = fields.to_string();
+    AGENT.get_or_init(|| agent.to_owned());
+
     match *level {
         Level::ERROR => tracing::error!(target: LOG_TARGET, agent, event, at_ms, fields, "{text}"),
         Level::WARN => tracing::warn!(target: LOG_TARGET, agent, event, at_ms, fields, "{text}"),
@@ -99,7 +106,7 @@ struct LogLayer {
 
 impl<S: Subscriber> Layer<S> for LogLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        if event.metadata().target() != LOG_TARGET {
+        if ![LOG_TARGET, TLS_TARGET].contains(&event.metadata().target()) {
             return;
         }
 
@@ -110,6 +117,10 @@ impl<S: Subscriber> Layer<S> for LogLayer {
             ..LineView::default()
         };
         event.record(&mut line);
+        if event.metadata().target() == TLS_TARGET {
+            line.agent = AGENT.get().cloned().unwrap_or_default();
+            line.fields.insert("text".to_owned(), line.text.as_str().into());
+        }
 
         if let Some(text) = self.format.render(&line) {
             let priority = match *event.metadata().level() {

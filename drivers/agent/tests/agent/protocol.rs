@@ -244,3 +244,21 @@ fn python_example_passes_its_tests() {
     let output = python.env("BRUIT", env!("CARGO_BIN_EXE_bruit")).output().expect("python3 is installed");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
+
+#[test]
+fn published_value_ends_with_its_connection_and_replaces_no_permanent_one() {
+    let (_dir, agent) = dev_agent();
+    let publish = |key| format!(r#"{{"do":"publish","key":"{key}","value":{{"text":"up"}}}}"#);
+    agent.cli_ok(&["put", "svc/kept", "1"]);
+    assert_eq!(Client::connect(&agent.control).request(&publish("svc/kept"))["code"], "conflict");
+
+    let mut publisher = Client::connect(&agent.control);
+    assert!(publisher.request(&publish("svc/api"))["ok"]["published"].is_object());
+    let mut reader = Client::connect(&agent.control);
+    reader.request(r#"{"do":"live_views","prefix":"svc/"}"#);
+    assert!(reader.read().to_string().contains("svc/api"));
+
+    drop(publisher);
+    let view = reader.read().to_string();
+    assert!(view.contains("svc/kept") && !view.contains("svc/api"), "{view}");
+}

@@ -142,6 +142,15 @@ fn an_export_restores_all_registers_in_another_cluster() {
 }
 
 #[test]
+fn atomic_write_takes_a_value_with_a_hyphen_and_reads_standard_input_once() {
+    let (_dir, agent) = dev_agent();
+    assert_outcome(&register(&agent, "write --put a -x --put b -"), 0, "written");
+    assert_eq!(register(&agent, "get a --raw").stdout, b"-x");
+    assert_eq!(register(&agent, "get b --raw").stdout, b"");
+    assert_outcome(&register(&agent, "write --put a - --put b -"), 3, "only one value");
+}
+
+#[test]
 fn a_backup_with_an_oversized_entry_imports_nothing() {
     let (dir, agent) = dev_agent();
     let backup = format!(

@@ -92,7 +92,7 @@ impl Watched {
         let contents = self.files.read()?;
         if contents != self.current().contents {
             let credentials = self.files.load(contents)?;
-            tracing::info!(target: "bruit::driver", "reloaded the TLS files: {}", summary(&credentials));
+            tracing::info!(target: "bruit::tls", event = "tls-reloaded", "reloaded the TLS files: {}", summary(&credentials));
             *lock(&self.current) = Arc::new(credentials);
         }
         Ok(())

@@ -9,6 +9,7 @@
 //! | `bruit::election` | leader changes |
 //! | `bruit::encryption` | members and unknown senders with different keys |
 //! | `bruit::driver` | node start and stop; health warnings; disk, DNS and file errors |
+//! | `bruit::tls` | reloads of the certificate files |
 //! | `bruit::tasks` | tasks of shards and singletons that fail or are cancelled |
 //! | `bruit::network` | datagrams that could not be sent |
 //!

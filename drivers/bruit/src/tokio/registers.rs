@@ -26,7 +26,7 @@ use crate::tokio::wake::{TaskWakeUp, poll};
 ///
 /// Use registers for configuration, checkpoints and counters. They hold 4 MiB in total, and up to 64 KiB for each
 /// value. Every request needs the leader and a majority of the [voters](super::Builder::voters), and
-/// until the first write, each request needs all voters. Voters should have a
+/// the first request needs all voters. Voters should have a
 /// [state directory](super::Builder::state_dir).
 ///
 /// A request starts when its future is first polled. Dropping the future withdraws a request that still waits in the

@@ -20,7 +20,7 @@ use crate::udp::wake::{self, ThreadWakeUp};
 ///
 /// Use registers for configuration, checkpoints and counters. They hold 4 MiB in total, and up to 64 KiB for each
 /// value. Every request needs the leader and a majority of the [voters](super::Builder::voters), and
-/// until the first write, each request needs all voters. Voters should have a
+/// the first request needs all voters. Voters should have a
 /// [state directory](super::Builder::state_dir).
 ///
 /// This handle does not keep the node running.

@@ -6,16 +6,23 @@ use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
 use crate::base::label::quoted;
 use crate::cli::{WriteArgs, version};
+use crate::client::follow::payload;
 use crate::client::writes::delete_write;
 use crate::protocol::maps::WriteView;
 
 /// Returns one write for each key. The order of different options is unknown, so a key may appear only once.
 pub(super) fn writes(args: &WriteArgs) -> Result<Vec<WriteView>, Failure> {
     let usage = |key: &str, reason: &str| Failure::Usage(format!("key {}: {reason}", quoted(key)));
-    let puts = args.put.as_chunks().0.iter().map(|[key, value]| (key, Some(Bytes::of(value.as_bytes()))));
+    let pairs = args.put.as_chunks().0;
+    if let Some([key, _]) = pairs.iter().filter(|[_, value]| value == "-").nth(1) {
+        return Err(usage(key, "only one value can come from standard input"));
+    }
+    let read = |value: &str| payload(value.as_ref()).map(|bytes| Some(Bytes::of(&bytes)));
+    let puts =
+        pairs.iter().map(|[key, value]| Ok((key, read(value)?))).collect::<Result<Vec<_>, Failure>>()?;
 
     let mut writes = BTreeMap::new();
-    for (key, value) in puts.chain(args.delete.iter().map(|key| (key, None))) {
+    for (key, value) in puts.into_iter().chain(args.delete.iter().map(|key| (key, None))) {
         if key.is_empty() {
             return Err(usage(key, "it is empty, which usually comes from an unset shell variable"));
         }

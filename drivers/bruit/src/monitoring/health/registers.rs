@@ -31,7 +31,7 @@ pub fn remedy(node: &Node, state: &RegisterState) -> String {
             ": run `bruit register recover`".to_owned()
         }
         (RegisterState::WaitingFor(_), Some(_)) if !node.registers().is_in_use() => {
-            "; until the first write has created the registers, each request needs all voters".to_owned()
+            "; until the first request has created the registers, each request needs all voters".to_owned()
         }
         (RegisterState::WaitingFor(ids), Some(_)) if ids.iter().any(|id| !is_voter(node, *id)) => {
             "; if the former voters are permanently lost, run `bruit register recover`".to_owned()
