@@ -18,12 +18,13 @@ pub(super) struct Request {
     pub(super) node: Index,
     pub(super) at: Time,
     key: String,
-    is_write: bool,
+    is_unfenced_write: bool,
 }
 
 impl Requests {
-    pub(super) fn writes(&self) -> Vec<Request> {
-        self.0.borrow().iter().filter(|request| request.is_write).cloned().collect()
+    /// Returns the writes that a former holder of a lock could still make.
+    pub(super) fn unfenced_writes(&self) -> Vec<Request> {
+        self.0.borrow().iter().filter(|request| request.is_unfenced_write).cloned().collect()
     }
 
     pub(super) fn has_key_with(&self, prefix: &str) -> bool {
@@ -35,7 +36,8 @@ impl<P: Process> Check<Cluster<P>> for Requests {
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
         if let Happening::RegisterRequested { node, request } = *happening {
             let key = request.key.clone();
-            self.0.borrow_mut().push(Request { node, at: cluster.now(), key, is_write: request.is_write() });
+            let is_unfenced_write = request.is_write() && request.fence.is_none();
+            self.0.borrow_mut().push(Request { node, at: cluster.now(), key, is_unfenced_write });
         }
         Ok(())
     }
