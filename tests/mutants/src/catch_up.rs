@@ -134,8 +134,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["C7"],
         patches: &[(
             "core/src/data/broadcast/repair/sources.rs",
-            "self.has_delegates = is_relayed && has_delegates(",
-            "self.has_delegates = false && is_relayed && has_delegates(",
+            "self.spares_origin = is_arriving && has_delegates(",
+            "self.spares_origin = false && is_arriving && has_delegates(",
         )],
         by: By::Scenario("situations::service_returns_in_the_situations_that_have_shown_a_fault"),
     },
