@@ -92,7 +92,10 @@ fn long_values_survive_a_restart_of_all_voters() {
 #[test]
 fn short_write_does_not_overtake_a_long_one_to_its_key() {
     let mut cluster = Cluster::new();
-    let long = cluster.submit(4, Command::Register(two_halves(1)));
+
+    // The leader must download this write, which leaves room in the window for the next one.
+    let writes = ["long/a", "long/b"].map(|key| Write::put(key, vec![1; 1_000]));
+    let long = cluster.submit(4, Command::Register(RegisterRequest::write(writes)));
     cluster.request(RegisterRequest::put("long/b", "later")).expect("written");
     cluster.await_result(4, long).expect("written");
 
