@@ -52,6 +52,8 @@
     allow(
         dead_code,
         unreachable_pub,
+        unnameable_types,
+        clippy::needless_pass_by_ref_mut,
         unused_imports,
         unused_macros,
         reason = "each driver uses only a part of the shared code"

@@ -21,6 +21,7 @@ async fn start_again(number: usize, generation: u64, transport: &ChannelTranspor
     let config = ChitchatConfig {
         chitchat_id: ChitchatId::new(format!("node-{number:05}"), generation, addr(number)),
         cluster_id: "peers".to_owned(),
+        protocol_version: chitchat::ProtocolVersion::V0,
         gossip_interval: Duration::from_secs(1),
         listen_addr: addr(number),
         seed_nodes: vec![addr(0).to_string()],

@@ -34,6 +34,7 @@ impl Cluster for Members {
         let config = ChitchatConfig {
             chitchat_id: ChitchatId::new(name(number), 0, addr(number)),
             cluster_id: "churn".to_owned(),
+            protocol_version: chitchat::ProtocolVersion::V0,
             gossip_interval: Duration::from_secs(1),
             listen_addr: addr(number),
             seed_nodes: vec![addr(seed).to_string()],

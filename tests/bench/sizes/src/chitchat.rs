@@ -19,6 +19,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let config = ChitchatConfig {
         chitchat_id: ChitchatId::new(name, UNIX_EPOCH.elapsed()?.as_secs(), addr),
         cluster_id: "cache".to_owned(),
+        protocol_version: chitchat::ProtocolVersion::V0,
         gossip_interval: Duration::from_secs(1),
         listen_addr: addr,
         seed_nodes: args.collect(),

@@ -93,6 +93,7 @@ fn provider() -> io::Result<Arc<CryptoProvider>> {
     #[cfg(feature = "tls")]
     let installed = installed.or_else(|| Some(Arc::new(rustls::crypto::aws_lc_rs::default_provider())));
     #[cfg(feature = "tls-ring")]
+    #[allow(deprecated, reason = "ring lacks post-quantum algorithms, but the application has chosen it")]
     let installed = installed.or_else(|| Some(Arc::new(rustls::crypto::ring::default_provider())));
 
     installed.ok_or_else(|| {
