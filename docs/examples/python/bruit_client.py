@@ -197,7 +197,8 @@ def endpoints(connection: Connection) -> Iterator[dict[str, dict[str, bytes]]]:
     for kind, body in connection.stream():
         if kind == "live_view":
             yield {
-                member["name"]: {key: decode(value) for key, value in member["values"].items()} for member in body
+                member["name"]: {key: decode(value) for key, value in member["values"].items()}
+                for member in body
             }
 
 
@@ -321,7 +322,7 @@ class Agent:
 
     @contextmanager
     def publish(self, key: str, value: bytes) -> Iterator[None]:
-        """Announces a value until the end of the block or of this process, and again after the agent's restart."""
+        """Announces a value until this block or process ends, and again after the agent's restart."""
 
         def keep(replies: Iterator[None]) -> None:
             with suppress(OSError, ValueError, RefusedError):
@@ -402,7 +403,11 @@ class Registers:
             raise ValueError("a condition needs a change of its key")
 
         writes = [
-            {"key": key, "value": None if value is None else {"hex": value.hex()}, "expect": conditions.get(key)}
+            {
+                "key": key,
+                "value": None if value is None else {"hex": value.hex()},
+                "expect": conditions.get(key),
+            }
             for key, value in values.items()
         ]
         return self._write("register_write", writes=writes)

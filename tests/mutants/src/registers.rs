@@ -36,38 +36,62 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-write-takes-one-entry-for-each-key",
         checks: &["CR1"],
-        patches: &[("core/src/coordination/registers/term.rs", "self.append(table.stamp.era, changes, replica, env);", "let era = table.stamp.era; for change in changes { self.append(era, vec![change], replica, env); }")],
+        patches: &[(
+            "core/src/coordination/registers/term.rs",
+            "self.append(table.stamp.era, changes, replica, env);",
+            "let era = table.stamp.era; for change in changes { self.append(era, vec![change], replica, env); }",
+        )],
         by: By::Model("coordination::registers::tests::large::write_changes_all_keys_with_one_version"),
     },
     Mutant {
         name: "only-the-first-condition-is-checked",
         checks: &["CR1"],
-        patches: &[("core/src/coordination/registers/table.rs", "in request.changes().enumerate() {", "in request.changes().enumerate().take(1) {")],
+        patches: &[(
+            "core/src/coordination/registers/table.rs",
+            "in request.changes().enumerate() {",
+            "in request.changes().enumerate().take(1) {",
+        )],
         by: By::Model("coordination::registers::tests::large::failed_condition_or_quota_changes_nothing"),
     },
     Mutant {
         name: "only-the-first-key-of-a-write-is-ordered",
         checks: &["CR1"],
-        patches: &[("core/src/coordination/registers/overlap.rs", "writes.binary_search_by(|write| write.key.as_str().cmp(key)).is_ok()", "writes[0].key == key")],
-        by: By::Model("coordination::registers::tests::large::short_write_does_not_overtake_a_long_one_to_its_key"),
+        patches: &[(
+            "core/src/coordination/registers/overlap.rs",
+            "writes.binary_search_by(|write| write.key.as_str().cmp(key)).is_ok()",
+            "writes[0].key == key",
+        )],
+        by: By::Model(
+            "coordination::registers::tests::large::short_write_does_not_overtake_a_long_one_to_its_key",
+        ),
     },
     Mutant {
         name: "a-download-bypasses-the-floor",
         checks: &["CR1"],
-        patches: &[("core/src/coordination/registers/sessions.rs", "self.on_request(queued, floor, env);", "let _ = floor; self.queue.push_back(queued);")],
+        patches: &[(
+            "core/src/coordination/registers/sessions.rs",
+            "self.on_request(queued, floor, env);",
+            "let _ = floor; self.queue.push_back(queued);",
+        )],
         by: RANDOM_RUNS,
     },
     Mutant {
         name: "a-write-of-several-keys-follows-the-leader",
         checks: &["CR1"],
-        patches: &[("core/src/coordination/registers/client.rs", "if pending.request.has_effect() {\n                binding.gives_up_at", "if pending.request.has_effect() && !pending.request.key.is_empty() {\n                binding.gives_up_at")],
+        patches: &[(
+            "core/src/coordination/registers/client.rs",
+            "if pending.request.has_effect() {\n                binding.gives_up_at",
+            "if pending.request.has_effect() && !pending.request.key.is_empty() {\n                binding.gives_up_at",
+        )],
         by: RANDOM_RUNS,
     },
     Mutant {
         name: "the-digest-ignores-deletes",
         checks: &["CR1"],
         patches: &[("core/src/coordination/registers/message.rs", "count: digest.count + 1,", "count: 0,")],
-        by: By::Model("coordination::registers::tests::watches::watch_reports_each_change_of_its_prefix_soon"),
+        by: By::Model(
+            "coordination::registers::tests::watches::watch_reports_each_change_of_its_prefix_soon",
+        ),
     },
     Mutant {
         name: "a-conditional-delete-always-succeeds",
