@@ -24,9 +24,22 @@ pub(super) fn cost(request: &RegisterRequest) -> usize {
     (request.payload_bytes() + REQUEST_OVERHEAD_BYTES).max(COST_MIN)
 }
 
-/// Returns the space that a request takes on the path to the leader.
-pub(super) fn encoded_bytes(request: &RegisterRequest) -> usize {
-    request.payload_bytes() + MESSAGE_OVERHEAD_BYTES
+/// The totals of the requests that have been sent.
+#[derive(Default)]
+pub(super) struct InFlight {
+    /// The space that they take in the window.
+    pub(super) cost: usize,
+    /// The space that they take on the path to the leader.
+    pub(super) encoded_bytes: usize,
+    pub(super) has_list: bool,
+}
+
+impl InFlight {
+    pub(super) fn add(&mut self, request: &RegisterRequest) {
+        self.cost += cost(request);
+        self.encoded_bytes += request.payload_bytes() + MESSAGE_OVERHEAD_BYTES;
+        self.has_list |= request.is_list();
+    }
 }
 
 /// What a result shows about the leader's load.
