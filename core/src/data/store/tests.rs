@@ -160,6 +160,18 @@ fn late_joiner_receives_all_maps() {
     assert!(lan.has_converged());
 }
 
+// Rule D3.
+#[test]
+fn write_before_the_join_reaches_the_members_that_the_seed_does_not_name() {
+    let mut lan = lan(8);
+    lan.run(30_000);
+
+    lan.start(boot(9, 1), &config());
+    lan.put(9, "k", "a");
+    lan.run(50);
+    assert_eq!(lan.all(9, "k"), std::vec![some("a"); 9]);
+}
+
 // Rule D2.
 #[test]
 fn anti_entropy_repairs_lost_write() {
