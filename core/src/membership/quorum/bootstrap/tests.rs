@@ -9,6 +9,7 @@ use crate::api::boot::Boot;
 use crate::api::command::Command;
 use crate::api::config::{Config, ElectionMode};
 use crate::base::id::{NodeId, Slot};
+use crate::coordination::election::Leadership;
 use crate::membership::quorum::{RosterChange, Voters};
 use crate::tests::lan::{Lan, addr, boot};
 
@@ -132,6 +133,17 @@ fn list_that_no_author_could_confirm_is_refused() {
     let mut lan = cluster(&[&Vec::from_iter(1..=19)]);
     let rejected = lan.refused(1, Command::NameVoters(named_voters(&Vec::from_iter(1..=20))));
     assert!(format!("{rejected}").contains("19"), "{rejected}");
+}
+
+#[test]
+fn new_cluster_reports_a_missing_quorum_only_if_a_voter_is_missing() {
+    for (list, is_missing) in [(&[1, 2, 3][..], false), (&[1, 2, 3, 4], true)] {
+        let mut lan = cluster(&[list; 3]);
+        lan.run(60_000);
+
+        let no_quorum = Notice::Leadership(Leadership::NoQuorum);
+        assert_eq!(lan.notices.iter().any(|(_, notice)| *notice == no_quorum), is_missing, "{list:?}");
+    }
 }
 
 #[test]
