@@ -174,6 +174,8 @@ pub(crate) struct CodedResponse {
     pub(crate) refused: String,
     #[serde(default)]
     pub(crate) code: Code,
+    /// The register whose condition has failed, in a write of several.
+    key: Option<String>,
 }
 
 impl CodedResponse {
@@ -192,9 +194,15 @@ impl CodedResponse {
 
     /// Prints a refusal as JSON, because several codes share one exit code.
     pub(crate) fn print_refusal(&self) {
-        if self.ok.is_none() {
-            print(json!({ "refused": redact_keys(&self.refused), "code": self.code }));
+        if self.ok.is_some() {
+            return;
         }
+
+        let mut refusal = json!({ "refused": redact_keys(&self.refused), "code": self.code });
+        if let Some(key) = &self.key {
+            refusal["key"] = json!(key);
+        }
+        print(refusal);
     }
 }
 

@@ -151,6 +151,13 @@ fn atomic_write_takes_a_value_with_a_hyphen_and_reads_standard_input_once() {
 }
 
 #[test]
+fn json_refusal_of_an_atomic_write_names_the_key_of_its_conflict() {
+    let (_dir, agent) = dev_agent();
+    assert_outcome(&register(&agent, "put b 1"), 0, "written");
+    assert_outcome(&register(&agent, "write --json --put a 2 --put b 2 --if-absent b"), 1, r#""key":"b""#);
+}
+
+#[test]
 fn a_backup_with_an_oversized_entry_imports_nothing() {
     let (dir, agent) = dev_agent();
     let backup = format!(
