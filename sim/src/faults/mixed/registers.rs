@@ -81,15 +81,11 @@ impl Builder {
         }
         self.act(WARM_UP, Op::Every { period: (until - WARM_UP) / REQUESTS_PER_STREAM, until, ops });
 
-        // A restarted member watches again. All watches end in time for the check of silence. A plan has no act after
-        // its healing, and a paused member misses a command, so the end is a repeated one.
-        let healing = self.plan.safety - Duration::from_millis(1);
+        // A restarted member watches again. The trial ends all watches with the load.
         for prefix in ["r", "r1"] {
             let node = self.node();
             let watch = Op::Command { node, command: Command::WatchRegisters(prefix.to_owned()) };
-            let unwatch = Op::Command { node, command: Command::UnwatchRegisters(prefix.to_owned()) };
-            self.act(WARM_UP, Op::Every { period: self.lease() * 3, until: healing, ops: vec![watch] });
-            self.act(healing, Op::Every { period: self.lease() * 3, until, ops: vec![unwatch] });
+            self.act(WARM_UP, Op::Every { period: self.lease() * 3, until, ops: vec![watch] });
         }
     }
 
