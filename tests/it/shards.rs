@@ -264,7 +264,7 @@ fn rolling_restarts_leave_no_shard_unowned_for_long() -> Checked {
             "{members} members, {pause:?} apart: at most {most} moves per shard; gaps {median:?} to {longest:?}, {long} of {} above 1 s",
             gaps.len()
         );
-        assert!(most <= 1.5 && (pause < secs(6) || long == 0));
+        assert!(most <= 1.4 && long == 0);
     }
     Ok(())
 }
