@@ -3,6 +3,7 @@
 use super::*;
 use crate::api::error::Rejected;
 use crate::tests::lan::boot;
+use crate::{Admission, AdmissionPolicy};
 
 const LEAVE: Command = Command::Leave { within: Duration::from_secs(5) };
 
@@ -80,6 +81,22 @@ fn leave_does_not_wait_for_a_member_that_has_joined_after_the_message() {
     lan.command(1, LEAVE);
     lan.run(1_000);
     assert!(lan.has_departed(1) && !lan.reports_loss(1));
+}
+
+#[test]
+fn message_that_was_sent_before_any_member_was_admitted_is_handed_over() {
+    let mut lan = lan(1, BroadcastConfig::relay());
+    let mut cautious = config(BroadcastConfig::relay());
+    cautious.membership.admission = AdmissionPolicy::Ask(Duration::from_secs(60));
+    lan.start(boot(2, 1), &cautious);
+    lan.run(100);
+    lan.send_text(2, "paid");
+
+    lan.command(2, Command::Admit { id: NodeId(1), admission: Admission::Accept });
+    lan.command(2, LEAVE);
+    lan.run(10_000);
+    assert!(lan.has_departed(2) && !lan.reports_loss(2));
+    assert_eq!(lan.delivered(1), ["paid"]);
 }
 
 #[test]
