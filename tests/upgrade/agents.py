@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 NAMES = ["alpha", "bravo", "charlie"]
+OPTIONS = "--preset local --state {name} --bind 127.0.0.1:{port}"
 TIMEOUT = 60
 ENV = {name: value for name, value in os.environ.items() if not name.startswith("BRUIT_")}
 
@@ -35,8 +36,9 @@ def free_addr() -> str:
 
 
 class Agent:
-    def __init__(self, name: str, directory: Path, addrs: dict[str, str], binary: Path) -> None:
+    def __init__(self, name: str, directory: Path, addrs: dict[str, str], binary: Path, options: str) -> None:
         self.name = name
+        self.options = options  # These apply to the next start, with the agent's `{name}` and `{port}`.
         self.directory = directory
         self.addrs = addrs
         self.control = str(directory / f"{name}.sock")
@@ -44,10 +46,10 @@ class Agent:
 
     def start(self, binary: Path) -> None:
         self.binary = binary
+        options = self.options.format(name=self.name, port=self.addrs[self.name].split(":")[1])
         arguments = (
-            f"agent --cluster upgrade --preset local --name {self.name} --state {self.name} "
-            f"--bind {self.addrs[self.name]} --join {','.join(self.addrs.values())} "
-            f"--voters {','.join(NAMES)}"
+            f"agent --cluster upgrade --name {self.name} --join {','.join(self.addrs.values())} "
+            f"--voters {','.join(NAMES)} {options}"
         ).split()
         with open(self.directory / f"{self.name}.log", "a") as log:
             command = [str(binary), *arguments, "--control", self.control, "--on-query", "load=echo pong"]
@@ -101,12 +103,12 @@ class Agent:
 
 
 @contextmanager
-def cluster(*binaries: Path) -> Iterator[list[Agent]]:
+def cluster(*binaries: Path, options: str = OPTIONS) -> Iterator[list[Agent]]:
     """Runs a new cluster with one binary, or one for each agent. Its files are kept after a failure."""
     directory = Path(tempfile.mkdtemp(prefix="bruit-upgrade-"))
     print(f"logs are in {directory}")
     addrs = {name: free_addr() for name in NAMES}
-    agents = [Agent(name, directory, addrs, binary) for name, binary in zip(NAMES, cycle(binaries))]
+    agents = [Agent(name, directory, addrs, binary, options) for name, binary in zip(NAMES, cycle(binaries))]
 
     try:
         for agent in agents:

@@ -14,11 +14,11 @@ import sys
 import threading
 import uuid
 from collections import Counter
-from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from agents import ENV, NAMES, TIMEOUT, Agent, cluster, until
+from agents import ENV, NAMES, OPTIONS, TIMEOUT, Agent, cluster, until
 from shards import link
 
 SHARDS = 30
@@ -167,6 +167,9 @@ class Load:
         return code == 0
 
     def restart(self, agent: Agent, binary: Path) -> None:
+        gate = agent.run("can-stop", "--wait", "50s")
+        assert gate.returncode == 0, f"{agent.name} cannot stop: {gate.stdout}{gate.stderr}"
+
         self.restarting = agent
         agent.restart(binary)
         self.restarting = None
@@ -210,12 +213,10 @@ def check(step: str, load: Load, workers: Workers) -> None:
     print(f"{step}: {load.summary()} and {len(workers.changes())} shard events so far, no loss or overlap")
 
 
-def main() -> None:
-    if len(sys.argv) != 3:
-        sys.exit(__doc__)
-
-    old, new = (Path(argument).resolve(strict=True) for argument in sys.argv[1:])
-    with cluster(old) as agents, ExitStack() as stack:
+@contextmanager
+def loaded_cluster(old: Path, new: Path, options: str = OPTIONS) -> Iterator[tuple[Load, Workers]]:
+    """Runs agents and workers of the old release, under load."""
+    with cluster(old, options=options) as agents, ExitStack() as stack:
         workers = Workers(agents[0].directory, [old.parent, new.parent])
         stack.callback(workers.kill)
         for agent in agents:
@@ -223,15 +224,27 @@ def main() -> None:
         load = Load(agents)
         stack.callback(load.stopped.set)
         check("all old", load, workers)
+        yield load, workers
 
-        for agent in agents:
-            changes = workers.changes()
-            load.restart(agent, new)
-            load.check()
-            assert workers.changes() == changes, f"the restart of {agent.name} interrupted a shard"
 
-            workers.restart(agent)
-            check(f"{agent.name} upgraded, {agent.leader()} leads", load, workers)
+def upgrade(load: Load, workers: Workers, new: Path) -> None:
+    for agent in load.agents:
+        changes = workers.changes()
+        load.restart(agent, new)
+        load.check()
+        assert workers.changes() == changes, f"the restart of {agent.name} interrupted a shard"
+
+        workers.restart(agent)
+        check(f"{agent.name} upgraded, {agent.leader()} leads", load, workers)
+
+
+def main() -> None:
+    if len(sys.argv) != 3:
+        sys.exit(__doc__)
+
+    old, new = (Path(argument).resolve(strict=True) for argument in sys.argv[1:])
+    with loaded_cluster(old, new) as (load, workers):
+        upgrade(load, workers, new)
 
 
 if __name__ == "__main__":

@@ -5,16 +5,17 @@ use std::error::Error;
 use std::time::Duration;
 use std::{env, io, thread};
 
-use bruit::{Bruit, Config, ShardSet};
+use bruit::{Builder, ShardSet};
 
 /// Usage: `worker voter`, which prints its address, or `worker NAME SEED COUNT...`. The variable `VOTERS`
-/// names other voters, separated by commas.
+/// names other voters, separated by commas, and the variables of bruit apply too.
 fn main() -> Result<(), Box<dyn Error>> {
     let args: Vec<String> = env::args().skip(1).collect();
     let voters = env::var("VOTERS").unwrap_or_else(|_| "voter".to_owned());
-    let mut builder = Bruit::builder(&args[0], Config::local("upgrade")).voters(voters.split(','));
+    let defaults = [("BRUIT_CLUSTER", "upgrade"), ("BRUIT_PRESET", "local"), ("BRUIT_NAME", &args[0])];
+    let mut builder = Builder::from_env_or(defaults)?.voters(voters.split(','));
     if args.len() == 1 {
-        builder = builder.new_cluster();
+        builder = builder.new_cluster().persistent_voters(false);
     }
     let (bruit, _) = builder.start("127.0.0.1:0")?;
 
