@@ -6,6 +6,7 @@ therefore write their protocol directly to a socket.
 
 import json
 import socket
+import ssl
 import struct
 from abc import ABC, abstractmethod
 
@@ -95,9 +96,13 @@ def protobuf_field(number: int, text: str) -> bytes:
 
 
 class EtcdClient(Client):
-    def __init__(self, addr: str, timeout: float) -> None:
+    def __init__(self, addr: str, certificate: str, timeout: float) -> None:
         host, port = addr.split(":")
-        super().__init__(socket.create_connection((host, int(port)), timeout))
+        tls = ssl.create_default_context(cafile=certificate)
+        tls.set_alpn_protocols(["h2"])
+        super().__init__(
+            tls.wrap_socket(socket.create_connection((host, int(port)), timeout), server_hostname=host)
+        )
         self.next_stream = 1
         self.method = ""
         self.message = b""
@@ -124,7 +129,7 @@ class EtcdClient(Client):
         """Sends the headers in full once, and then refers to them by index, as a gRPC library does."""
         headers = {
             ":method": "POST",
-            ":scheme": "http",
+            ":scheme": "https",
             ":path": f"/etcdserverpb.KV/{method}",
             ":authority": "localhost",
             "content-type": "application/grpc",

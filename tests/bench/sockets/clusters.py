@@ -1,4 +1,4 @@
-"""Clusters of three bruit agents or three etcd members on loopback, with state directories."""
+"""Three bruit agents with a key, or three etcd members with TLS, on loopback and with state directories."""
 
 import base64
 import http.client
@@ -6,6 +6,7 @@ import itertools
 import json
 import os
 import socket
+import ssl
 import subprocess
 import time
 from abc import ABC, abstractmethod
@@ -21,6 +22,7 @@ SETTLE = 7  # Seconds after a restart. It exceeds the lease for which a bruit vo
 TTL = 3  # Seconds, for the lock whose holder crashes.
 NAMES = (f"free-{number}" for number in itertools.count())
 ENV = {name: value for name, value in os.environ.items() if not name.startswith(("BRUIT_", "ETCD"))}
+ENV["BRUIT_KEYRING_TEXT"] = base64.b64encode(os.urandom(32)).decode()
 now = time.monotonic
 
 
@@ -94,7 +96,7 @@ class Cluster(ABC):
 
 
 class Bruit(Cluster):
-    def __init__(self, directory: str, attempt: float, has_term: bool = True, binary: str = "bruit") -> None:
+    def __init__(self, directory: str, attempt: float, has_term: bool = False, binary: str = "bruit") -> None:
         super().__init__(directory, attempt)
         self.binary = binary
         self.addrs = free_addrs(3)
@@ -150,23 +152,32 @@ class Etcd(Cluster):
     peers = dict(zip([*MEMBERS, "alone"], free_addrs(4), strict=True))
     clients = dict(zip([*MEMBERS, "alone"], free_addrs(4), strict=True))
 
+    def __init__(self, directory: str, attempt: float) -> None:
+        super().__init__(directory, attempt)
+        subprocess.run(
+            [Path(__file__).parent.with_name("certificate"), "127.0.0.1"], cwd=directory, check=True
+        )
+        self.certificate = f"{directory}/tls.crt"
+        self.tls = ssl.create_default_context(cafile=self.certificate)
+
     def member_command(self, member: Member) -> list[str]:
         cluster = ",".join(
-            f"n{it}=http://{self.peers[it]}" for it in ([member] if member == "alone" else MEMBERS)
+            f"n{it}=https://{self.peers[it]}" for it in ([member] if member == "alone" else MEMBERS)
         )
-        peer, client = f"http://{self.peers[member]}", f"http://{self.clients[member]}"
+        peer, client = f"https://{self.peers[member]}", f"https://{self.clients[member]}"
         return (
             f"etcd --name n{member} --initial-cluster {cluster} --listen-peer-urls {peer} "
             f"--initial-advertise-peer-urls {peer} --listen-client-urls {client} "
-            f"--advertise-client-urls {client} "
+            f"--advertise-client-urls {client} --cert-file tls.crt --key-file tls.key "
+            "--peer-cert-file tls.crt --peer-key-file tls.key --peer-trusted-ca-file tls.crt "
             f"--data-dir {member}-{now() if member == 'alone' else 'data'}"
         ).split()
 
     def lock_command(self, member: Member, name: str, ttl: int = TTL) -> list[str]:
-        return f"etcdctl --endpoints {self.clients[member]} lock --ttl {ttl} {name}".split()
+        return f"etcdctl --cacert tls.crt --endpoints {self.clients[member]} lock --ttl {ttl} {name}".split()
 
     def call(self, member: Member, path: str, request: dict[str, object]) -> Any:
-        connection = http.client.HTTPConnection(self.clients[member], timeout=self.attempt)
+        connection = http.client.HTTPSConnection(self.clients[member], timeout=self.attempt, context=self.tls)
         try:
             connection.request("POST", f"/v3/{path}", json.dumps(request))
             return json.load(connection.getresponse())

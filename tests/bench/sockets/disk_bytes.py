@@ -61,7 +61,7 @@ def measure(cluster: Cluster, state_suffix: str) -> None:
         member = leader(cluster)
         client: Client
         if isinstance(cluster, Etcd):
-            client = EtcdClient(cluster.clients[member], TIMEOUT)
+            client = EtcdClient(cluster.clients[member], cluster.certificate, TIMEOUT)
         else:
             client = BruitClient(f"{cluster.directory}/{member}.sock", TIMEOUT)
         stack.enter_context(closing(client))

@@ -1,6 +1,6 @@
-//! Three etcd members with default settings, and a gRPC client of their leader.
+//! Three etcd members with TLS and default settings, and a gRPC client of their leader.
 
-use std::path::Path;
+use std::net::Ipv4Addr;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 use crate::counter::{self, KEY};
 use crate::network::{local_address, remote_address};
 use crate::raw::Raw;
-use crate::{MEMBERS, Result, Writer, loopback};
+use crate::{MEMBERS, Result, Writer, loopback, secrets};
 
 /// A process that ends with this value.
 pub(crate) struct Member(Child);
@@ -26,29 +26,35 @@ impl Drop for Member {
     }
 }
 
+pub(crate) fn client_address(member: u8) -> Ipv4Addr {
+    Ipv4Addr::new(127, 0, 0, member)
+}
+
 fn client_url(member: u8) -> String {
-    format!("http://127.0.0.{member}:2379")
+    format!("https://{}:2379", client_address(member))
 }
 
 fn peer_url(member: u8) -> String {
-    format!("http://{}:2380", remote_address(member))
+    format!("https://{}:2380", remote_address(member))
 }
 
-pub(crate) fn start(member: u8, directory: &Path) -> Result<Member> {
+pub(crate) fn start(member: u8) -> Result<Member> {
     let cluster = MEMBERS.map(|other| format!("m{other}={}", peer_url(other))).join(",");
     let (peer, client, local) = (peer_url(member), client_url(member), local_address(member));
     let arguments = format!(
-        "--name m{member} --initial-cluster {cluster} --listen-peer-urls http://{local}:2380 \
-         --initial-advertise-peer-urls {peer} --listen-client-urls {client} --advertise-client-urls {client}"
+        "--name m{member} --initial-cluster {cluster} --listen-peer-urls https://{local}:2380 \
+         --initial-advertise-peer-urls {peer} --listen-client-urls {client} --advertise-client-urls {client} \
+         --cert-file tls.crt --key-file tls.key \
+         --peer-cert-file tls.crt --peer-key-file tls.key --peer-trusted-ca-file tls.crt"
     );
 
     let mut etcd = Command::new("etcd");
-    Ok(Member(etcd.args(arguments.split(' ')).current_dir(directory).stderr(Stdio::null()).spawn()?))
+    Ok(Member(etcd.args(arguments.split(' ')).stderr(Stdio::null()).spawn()?))
 }
 
 fn leads(member: u8) -> bool {
-    let status =
-        Command::new("etcdctl").args(["--endpoints", &client_url(member), "endpoint", "status"]).output();
+    let arguments = ["--cacert", "tls.crt", "--endpoints", &client_url(member), "endpoint", "status"];
+    let status = Command::new("etcdctl").args(arguments).output();
     status.is_ok_and(|status| String::from_utf8_lossy(&status.stdout).split(", ").nth(4) == Some("true"))
 }
 
@@ -57,7 +63,7 @@ pub(crate) struct Client(tonic::client::Grpc<Channel>);
 
 impl Client {
     async fn of(member: u8) -> Result<Self> {
-        let channel = Channel::from_shared(client_url(member))?.connect().await?;
+        let channel = secrets::connect(client_url(member)).await?;
         Ok(Self(tonic::client::Grpc::new(channel)))
     }
 

@@ -6,12 +6,13 @@ mod loopback;
 mod network;
 #[path = "../../requests/src/raw.rs"]
 mod raw;
+#[path = "../../requests/src/secrets.rs"]
+mod secrets;
 
 use std::env;
 use std::error::Error;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
-use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -56,12 +57,16 @@ async fn main() -> Result<()> {
     }
 
     network::start()?;
-    let directory = tempfile::tempdir_in(".")?;
+    let directory = tempfile::tempdir_in(env::current_dir()?)?;
+    env::set_current_dir(&directory)?;
+    let addresses = [network::local_address, network::remote_address, etcd::client_address];
+    secrets::create_certificate(addresses.map(|address| MEMBERS.map(address)).as_flattened())?;
+
     let mut members = Vec::new();
     let mut etcd_members = Vec::new();
     for member in MEMBERS {
-        members.push(start_member(member, directory.path()).await?);
-        etcd_members.push(etcd::start(member, directory.path())?);
+        members.push(start_member(member).await?);
+        etcd_members.push(etcd::start(member)?);
     }
     tokio::time::sleep(START_TIME).await;
     members[0].registers().put("first", VALUE).await?;
@@ -87,15 +92,15 @@ async fn compare_writes(members: &[Bruit]) -> Result<()> {
     Ok(())
 }
 
-async fn start_member(member: u8, directory: &Path) -> Result<Bruit> {
+async fn start_member(member: u8) -> Result<Bruit> {
     let remote = |member| SocketAddr::from((network::remote_address(member), PORT));
     let builder = Builder::new(format!("m{member}"), Config::lan("regions"))
-        .keys("unsealed".parse()?)
+        .keys(secrets::KEY.parse()?)
         .bind(SocketAddr::from((network::local_address(member), PORT)))
         .advertise(remote(member))
         .seeds(MEMBERS.map(remote))
         .voters(MEMBERS.map(|voter| format!("m{voter}")))
-        .state_dir(directory.join(format!("m{member}.bruit")));
+        .state_dir(format!("m{member}.bruit"));
     Ok(builder.connect().await?)
 }
 

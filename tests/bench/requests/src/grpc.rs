@@ -1,6 +1,7 @@
-//! The echo through unary gRPC calls, with tonic's defaults: one connection, and no TLS.
+//! The echo through unary gRPC calls, over one TLS connection with tonic's defaults.
 
 use std::convert::Infallible;
+use std::fs;
 use std::future::{Ready, ready};
 use std::net::SocketAddr;
 use std::task::{Context, Poll};
@@ -11,11 +12,12 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service};
 use tonic::server::UnaryService;
 use tonic::transport::server::TcpIncoming;
-use tonic::transport::{Channel, Server};
+use tonic::transport::{Channel, Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status};
 
 use crate::measure::Echo;
 use crate::raw::Raw;
+use crate::secrets;
 
 #[derive(Clone)]
 struct EchoService;
@@ -47,7 +49,10 @@ pub(crate) async fn serve(announce: fn(SocketAddr)) -> crate::Result<()> {
     // A server that binds its own address disables Nagle's algorithm too.
     let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into())?.with_nodelay(Some(true));
     announce(incoming.local_addr()?);
-    Ok(Server::builder().serve_with_incoming(EchoService, incoming).await?)
+
+    let identity = Identity::from_pem(fs::read("tls.crt")?, fs::read("tls.key")?);
+    let server = Server::builder().tls_config(ServerTlsConfig::new().identity(identity))?;
+    Ok(server.serve_with_incoming(EchoService, incoming).await?)
 }
 
 #[derive(Clone)]
@@ -55,7 +60,7 @@ pub(crate) struct Client(tonic::client::Grpc<Channel>);
 
 impl Client {
     pub(crate) async fn connect(server: SocketAddr) -> crate::Result<Self> {
-        let channel = Channel::from_shared(format!("http://{server}"))?.connect().await?;
+        let channel = secrets::connect(format!("https://{server}")).await?;
         Ok(Self(tonic::client::Grpc::new(channel)))
     }
 }

@@ -6,11 +6,12 @@
 mod grpc;
 mod measure;
 mod raw;
+mod secrets;
 mod shards;
 
 use std::error::Error;
 use std::io::{self, BufRead, BufReader};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::process::{self, Child, Command, Stdio};
 use std::{env, thread};
 
@@ -60,6 +61,11 @@ fn start_server(role: &str) -> Result<(Child, SocketAddr)> {
 }
 
 async fn compare(rounds: usize) -> Result<()> {
+    // The servers inherit this directory, which holds the certificate and the members' state.
+    let directory = tempfile::tempdir()?;
+    env::set_current_dir(&directory)?;
+    secrets::create_certificate(&[Ipv4Addr::LOCALHOST])?;
+
     let (bruit_server, bruit_addr) = start_server("serve-bruit")?;
     let (grpc_server, grpc_addr) = start_server("serve-grpc")?;
     let bruit = shards::Client::connect(bruit_addr).await?;

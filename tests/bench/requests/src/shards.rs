@@ -1,4 +1,4 @@
-//! The echo through bruit. The server owns all 64 shards, and the client has weight 0.
+//! The echo through bruit, with a key. The server owns all 64 shards, and the client has weight 0.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use bruit::tokio::{Bruit, Builder, ShardTasks};
 
 use crate::Result;
 use crate::measure::Echo;
+use crate::secrets::KEY;
 
 const SHARDS: u16 = 64;
 
@@ -17,6 +18,8 @@ async fn start(name: &str, seed: Option<SocketAddr>) -> Result<(Bruit, ShardTask
         ("BRUIT_NAME", name),
         ("BRUIT_VOTERS", "server"),
         ("BRUIT_BIND", "127.0.0.1:0"),
+        ("BRUIT_KEYRING_TEXT", KEY),
+        ("BRUIT_STATE", name),
     ];
     let bruit = Builder::from_env_or(variables)?.seeds(seed).new_cluster().connect().await?;
 

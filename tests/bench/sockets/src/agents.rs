@@ -1,4 +1,5 @@
 //! Agents beside those of serf and etcd. Both clusters run at the same time, on loopback and with their default settings.
+//! bruit and serf have a key.
 
 use std::error::Error;
 use std::fs;
@@ -19,6 +20,8 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 /// The time in which a cluster finds itself, and says all that there is to say of that.
 const SETTLING: Duration = Duration::from_secs(20);
 const IDLE: Duration = Duration::from_secs(60);
+/// A key that protects nothing. bruit and serf use the same format.
+const KEY: &str = "YmVuY2htYXJrcyBvZiBicnVpdCwgbm90IHNlY3JldCE=";
 const WRITES: u32 = 4_000;
 const WRITE_EVERY: Duration = Duration::from_millis(5);
 
@@ -37,7 +40,7 @@ impl Cluster {
         let mut cluster = Self { program, members: Vec::new(), dir };
         for member in 0..count {
             let mut command = Command::new(program);
-            command.args(words(member).split(' ')).current_dir(&cluster.dir);
+            command.args(words(member).split(' ')).current_dir(&cluster.dir).env("BRUIT_KEYRING_TEXT", KEY);
             let started = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
             cluster.members.push(started.map_err(|error| format!("{program}: {error}"))?);
         }
@@ -102,7 +105,9 @@ pub(crate) fn idle() -> Result<()> {
     let addrs = free_addrs(2 * MEMBERS)?;
     let serf = Cluster::start("serf", MEMBERS, |n| {
         let (bind, rpc, join) = (&addrs[n], &addrs[MEMBERS + n], &addrs[0]);
-        format!("agent -node n{n} -bind {bind} -rpc-addr {rpc} -retry-join {join} -retry-interval 1s")
+        format!(
+            "agent -node n{n} -bind {bind} -rpc-addr {rpc} -retry-join {join} -retry-interval 1s -encrypt {KEY}"
+        )
     })?;
     let mut clusters = [Cluster::of_bruit(MEMBERS)?, serf];
     eprintln!("this takes {} s", (SETTLING + IDLE).as_secs());
