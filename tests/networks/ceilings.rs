@@ -1,10 +1,10 @@
-//! Measures the highest rates that the protocols allow on links of 1 Gbit/s. Times are in seconds.
+//! Measures the highest rates that the protocols allow on links of 1 Gbit/s, with a key. Times are in seconds.
 
 use std::collections::BTreeMap;
 
 use bruit_core::quorum::Voters;
 use bruit_core::registers::{RegisterRequest, RequestId};
-use bruit_core::{Answer, Broadcast, Command, Config, ElectionMode, Node, Notice, Write};
+use bruit_core::{Answer, Broadcast, Command, Config, ElectionMode, Key, Keyring, Node, Notice, Write};
 
 use crate::cluster::{Cluster, Output, addr, id};
 use crate::links::{Layout, Limit};
@@ -97,7 +97,9 @@ fn measure(load: Load, members: usize, round_trip: f64) -> f64 {
     }
 
     let mut cluster = Cluster::new(&network, config, 1);
+    let keyring = Keyring::of(Key::new([1; 32]).expect("the key has an id"));
     for member in 0..members {
+        cluster.command(member, Command::SetKeyring(keyring.clone())).expect("the keyring is valid");
         if matches!(load, Load::Registers { .. }) {
             let voters = Voters::with_ids((0..3).map(|voter| (id(voter), format!("m{voter}"))));
             cluster.command(member, Command::NameVoters(voters)).expect("the voters are valid");
