@@ -4,7 +4,7 @@
 
 /// Each cause with its seeds.
 const KNOWN_FAILURES: &[(&str, &[u64])] = &[
-    ("the steady load leaves too little of the origin's uplink to drain a backlog", &[406]),
+    ("the steady load leaves too little of the origin's uplink to drain a backlog", &[406, 2_708_339]),
     ("the steady load alone fills a member's uplink", &[2_704_066, 16_300_441]),
     ("a member's stored data cannot cross its nearly full uplink", &[17_102_326]),
     ("the minimum rates of many senders together overflow a thin link", &[16_800_726, 17_101_786]),
