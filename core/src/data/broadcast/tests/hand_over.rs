@@ -1,9 +1,10 @@
 //! The broadcasts of a member that leaves, and the reports of one that is isolated (rules C6 and C20).
 
 use super::*;
+use crate::api::command::Admission;
+use crate::api::config::AdmissionPolicy;
 use crate::api::error::Rejected;
 use crate::tests::lan::boot;
-use crate::{Admission, AdmissionPolicy};
 
 const LEAVE: Command = Command::Leave { within: Duration::from_secs(5) };
 
