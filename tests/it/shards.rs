@@ -56,7 +56,7 @@ struct Workers {
 }
 
 impl Workers {
-    /// A new cluster with three voters, in which all members have opened these sets and own their shares.
+    /// A new cluster with a key and three voters, in which all members have opened these sets and own their shares.
     fn new(seed: u64, members: u32, sets: &[(&str, u16)], ttl: Option<Duration>) -> Result<Self, Violation> {
         let mut config = lan();
         config.election.mode = ElectionMode::Lease;
@@ -71,6 +71,7 @@ impl Workers {
         let moves = Arc::new(Mutex::new(Moves::default()));
         lan.sim.check(Recorder(Arc::clone(&moves)));
 
+        lan.sim.set_key_file(None, &[0], false)?;
         lan.sim.apply(Op::NameVoters { voters: 3 })?;
         lan.sim.apply(Op::NewCluster)?;
         for _ in 0..members {

@@ -11,7 +11,7 @@ use bruit_core::{BroadcastConfig, Config, broadcast::Repair};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::collapse::{self, CrashOutcome};
-use super::recorder;
+use super::recorder::{self, NO_CHECKS};
 use super::spread::{self, Outcome, Workload};
 use super::{Options, Report, in_parallel, percentile, seconds};
 use bruit_sim::{Delay, Link, NetworkConfig, ZoneLink};
@@ -62,6 +62,7 @@ pub(super) fn run(options: &Options) -> Report {
         None => members / if members > 1_000 { options.one_in.clamp(1, 10) } else { 1 },
     });
     let mut rows = small_cluster_rows(options, small);
+    rows.extend(encrypted_rows(options, small));
     rows.extend(zones(options));
     rows.extend(large_relay(options, large));
     rows.extend(large_push(options, large));
@@ -139,6 +140,19 @@ fn small_cluster_rows(options: &Options, members: u32) -> Vec<Row> {
         row(job.0, members, outcome, true, goal, met)
     });
     rows.collect()
+}
+
+/// Rows for the default settings and a key, without loss and at 25 % loss.
+fn encrypted_rows(options: &Options, members: u32) -> Vec<Row> {
+    let jobs = [("relay, key", 0), ("relay, key, 25 % loss", 250_000)];
+    in_parallel(&jobs, options, "broadcast, with a key", |(name, loss_ppm)| {
+        let mut sim = recorder::encrypted_cluster(options.seed, members, &Config::lan("broadcast"));
+        sim.set_network(lan(*loss_ppm)).expect(NO_CHECKS);
+        sim.run_for(Duration::from_secs(5)).expect(NO_CHECKS);
+
+        let outcome = spread::measure(&mut sim, &workload(20, 10, false), options.seed, true);
+        row(name, members, &outcome, true, "none missed", Some(outcome.missed() == 0))
+    })
 }
 
 /// Rows for five zones of twenty members: 1 ms inside a zone, 50 ms between zones.

@@ -1,6 +1,6 @@
 //! Crashes one member of a converged cluster, and measures when the first and the last member mark it down.
 //! Also measures false positives at several loss rates, and how fast large clusters converge after a
-//! simultaneous start and after a partition.
+//! simultaneous start and after a partition. All members have a key.
 //!
 //! SWIM §4.3 expects the first *suspicion* after e/(e−1) = 1.58 periods. The last column has the times of
 //! foca, serf and chitchat for the same work, measured on one machine.
@@ -58,6 +58,19 @@ fn network(loss_ppm: u32) -> NetworkConfig {
     NetworkConfig::uniform(Link::with_delay(delay).with_loss(loss_ppm))
 }
 
+/// Creates a simulation without processes, whose members will share a key.
+fn encrypted_sim(seed: u64, config: &Config) -> Sim<Subject> {
+    let mut sim = subject::empty_sim(seed, config);
+    sim.set_key_file(None, &[0], false).expect("the experiment has no checks that can fail");
+    sim
+}
+
+/// Returns a cluster with default settings that has converged over lossless links, and then has this loss.
+fn default_cluster(seed: u64, members: u32, loss_ppm: u32) -> Sim<Subject> {
+    let sim = encrypted_sim(seed, &Config::lan("detection"));
+    subject::converged(sim, members, network(loss_ppm), NetworkStart::AfterJoin)
+}
+
 pub(super) fn run(options: &Options) -> String {
     let members = options.members.unwrap_or(MEMBERS);
     let cases = cases();
@@ -67,13 +80,8 @@ pub(super) fn run(options: &Options) -> String {
     };
     let start_cluster = |case: usize, seed: u64| {
         let Case { config, loss_ppm, network_start, .. } = &cases[case];
-        subject::converged(
-            options.seed.wrapping_add(seed),
-            members,
-            config,
-            network(*loss_ppm),
-            *network_start,
-        )
+        let sim = encrypted_sim(options.seed.wrapping_add(seed), config);
+        subject::converged(sim, members, network(*loss_ppm), *network_start)
     };
 
     let crashes = product(share(CRASHES));
@@ -156,7 +164,7 @@ fn large_clusters(options: &Options, text: &mut String) {
     }
 
     let (members, duration, loss_ppm) = LOSSY_RUN;
-    let sim = subject::cluster(options.seed, members, &Config::lan("detection"), network(loss_ppm));
+    let sim = default_cluster(options.seed, members, loss_ppm);
     let (downs, bytes) = count_false_positives(sim, duration);
     let _ = writeln!(
         text,
@@ -180,7 +188,7 @@ fn large_clusters(options: &Options, text: &mut String) {
 /// Returns the convergence time of a cluster whose members all start simultaneously.
 fn start(seed: u64, members: u32) -> Duration {
     const NO_CHECKS: &str = "the experiment has no checks that can fail";
-    let mut sim = subject::empty_sim(seed, &Config::lan("detection"));
+    let mut sim = encrypted_sim(seed, &Config::lan("detection"));
     sim.set_network(network(0)).expect(NO_CHECKS);
     sim.spawn_many(members).expect(NO_CHECKS);
     let all = sim.run_until(Duration::from_secs(120), Cluster::all_know_all).expect(NO_CHECKS);
@@ -191,7 +199,7 @@ fn start(seed: u64, members: u32) -> Duration {
 /// marked down by its own side.
 fn split_in_half_and_heal(seed: u64, members: u32, duration: Duration) -> (Duration, usize) {
     const NO_CHECKS: &str = "the experiment has no checks that can fail";
-    let mut sim = subject::cluster(seed, members, &Config::lan("detection"), network(0));
+    let mut sim = default_cluster(seed, members, 0);
 
     let is_first = |index: bruit_sim::Index| index.0 < members / 2;
     let first = sim.cluster().indices().filter(|index| is_first(*index)).collect();

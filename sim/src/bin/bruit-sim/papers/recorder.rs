@@ -137,15 +137,29 @@ impl Process for Recorder {
 /// Returns a cluster that has converged over lossless links. Each zone has `zone_len` members; 0 disables
 /// zones.
 pub(super) fn cluster(seed: u64, members: u32, config: &Config, zone_len: u64) -> Sim<Recorder> {
+    join(empty_sim(seed, config, zone_len), members, zone_len)
+}
+
+/// The same with a key, and without zones. Its traffic cannot be counted by message type.
+pub(super) fn encrypted_cluster(seed: u64, members: u32, config: &Config) -> Sim<Recorder> {
+    let mut sim = empty_sim(seed, config, 0);
+    sim.set_key_file(None, &[0], false).expect(NO_CHECKS);
+    join(sim, members, 0)
+}
+
+fn empty_sim(seed: u64, config: &Config, zone_len: u64) -> Sim<Recorder> {
     let config = config.clone();
-    let mut sim = Sim::new(seed, move |boot: Boot| Recorder::new(boot, config.clone(), zone_len));
+    Sim::new(seed, move |boot: Boot| Recorder::new(boot, config.clone(), zone_len))
+}
+
+fn join(mut sim: Sim<Recorder>, members: u32, zone_len: u64) -> Sim<Recorder> {
     for number in 1..=u64::from(members) {
         let zone = if zone_len > 0 { zone_name(zone_of(NodeId(number), zone_len)) } else { String::new() };
         sim.spawn(Spawn::new().zone(zone).join(Join::First(3))).expect(NO_CHECKS);
     }
 
     let joined = sim.run_until(core::time::Duration::from_secs(120), Cluster::all_know_all).expect(NO_CHECKS);
-    assert!(joined.is_some(), "seed {seed}: a cluster of {members} does not form");
+    assert!(joined.is_some(), "seed {}: a cluster of {members} does not form", sim.seed());
     sim
 }
 

@@ -1,4 +1,4 @@
-//! The same experiment with the paper's load, 100 messages of 7 kB a second, and the default settings on a LAN.
+//! The same experiment with the paper's load, 100 messages of 7 kB a second, the default settings and a key.
 //!
 //! A quarter of the members is slow, or asleep in slices of 100 ms. The result is how soon the healthy members
 //! receive the offered messages.
@@ -103,7 +103,7 @@ pub(super) fn run(options: &Options) -> (String, Vec<serde_json::Value>) {
 }
 
 fn measure(seed: u64, members: u32, perturbation: Perturbation) -> Timeliness {
-    let mut sim = recorder::cluster(seed, members, &Config::lan("perturbed"), 0);
+    let mut sim = recorder::encrypted_cluster(seed, members, &Config::lan("perturbed"));
     let link = Link::with_delay(Delay::Constant(Duration::from_micros(500)));
     sim.set_network(NetworkConfig::uniform(link)).expect(NO_CHECKS);
     sim.run_for(Duration::from_secs(20)).expect(NO_CHECKS);
