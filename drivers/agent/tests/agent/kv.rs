@@ -156,7 +156,8 @@ fn failure_to_persist_the_kv_store_is_reported() {
     let obstacle = dir.path().join("a/kv.new");
     let fail = |value| {
         std::fs::create_dir(&obstacle).expect("created");
-        a.cli_ok(&["kv", "put", "key", value]);
+        let put = a.cli(&["kv", "put", "key", value]);
+        assert_eq!(put.status.code(), Some(5), "the outcome is unknown: {put:?}");
         wait_until("the warning", || warns(&a).then_some(()));
     };
 

@@ -89,7 +89,12 @@ fn leaving_agent_releases_its_lock() {
     let status = a.cli(&["status"]);
     assert!(String::from_utf8_lossy(&status.stdout).contains("missing: b, c"), "{status:?}");
 
+    // Without the third voter, only an operator creates the first roster.
     let b = Agent::start_with_args(dir.path(), "b", &[&a.addr], &voters);
+    a.wait_member("up", "b");
+    let roster = dir.path().join("roster.txt");
+    std::fs::write(&roster, "a\nb\nc\n").expect("the directory is writable");
+    a.cli_ok(&["roster", "set", roster.to_str().expect("a UTF-8 path")]);
     a.wait("a roster", |line| line["event"] == "roster");
     let leads = |line: &Value| line["event"] == "leader" && !line["token"].is_null();
     a.wait("a leader", leads);
