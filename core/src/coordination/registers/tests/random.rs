@@ -25,6 +25,7 @@ use crate::coordination::registers::message::{Ballot, Message, ReplicaSet};
 use crate::coordination::registers::prior_use::PriorUse;
 use crate::coordination::registers::protocol::Protocol;
 use crate::coordination::registers::replica::Replica;
+use crate::coordination::registers::window::Window;
 use crate::coordination::registers::{Fence, Register, RegisterError, RegisterRequest, RegisterResponse};
 use crate::transport::congestion::INITIAL_WINDOW_BYTES;
 
@@ -484,6 +485,10 @@ impl World {
         self.limits = Limits::DEFAULT;
         self.submit(member, RegisterRequest::put("long", vec![1; bytes]));
         self.run(100);
+
+        // The bound below counts initial windows, but the earlier faults may have left a smaller one.
+        let protocol = self.host(member).protocol.as_mut().expect("all members run");
+        protocol.client.window = Window::default();
 
         let before = self.event_count;
         let count = 1 + self.rng.below(REGISTER_REQUESTS_MAX);
