@@ -6,6 +6,7 @@
 //! - A leader changes one voter, once a confirmed majority has the previous roster (rule E2).
 //! - A member adopts any later roster, and after a wipe any roster, because stale members may still have it.
 //! - The configured list names the voters of the last roster that has reached a majority.
+//! - No earlier roster with those voters is attended. A member cannot check that, so it is a known limit of the rule.
 
 use std::collections::HashSet;
 use std::vec::Vec;
@@ -27,7 +28,9 @@ enum Rule {
     AcrossGenerations,
     /// The attendance of a roster's voters confirms it, whatever the list is.
     OutdatedList,
-    /// The attendance of the listed voters confirms a roster, although one of them has another.
+    /// The attendance of the listed voters also confirms an earlier roster of the generation with those voters.
+    ReturningVoters,
+    /// It does so even if one of them has another roster.
     DividedAttendance,
 }
 
@@ -109,7 +112,11 @@ impl World {
     /// Returns whether the voters of a roster are the listed ones, and none of them has another roster.
     fn is_attended(&self, roster: u8, rule: Rule) -> bool {
         let votes = |member: &Member, roster: u8| member.votes_in >> roster & 1 == 1;
-        let is_listed = self.members.iter().all(|member| votes(member, roster) == votes(member, self.listed));
+        let has_listed_voters =
+            self.members.iter().all(|member| votes(member, roster) == votes(member, self.listed));
+        let may_be_earlier = matches!(rule, Rule::ReturningVoters | Rule::DividedAttendance)
+            && self.generations[usize::from(roster)] == self.generations[usize::from(self.listed)];
+        let is_listed = has_listed_voters && (roster >= self.listed || may_be_earlier);
 
         let mut voters = self.members.iter().filter(|member| votes(member, roster));
         let agree = voters.all(|member| member.roster.is_none_or(|theirs| theirs == roster));
@@ -195,6 +202,15 @@ fn confirmation_prevents_a_second_leader() {
     assert_eq!(find_two_leaders(4, 4, 3, Rule::Current), None);
 }
 
+// The known limit of rule E33. One voter that has kept its disk prevents it, because it has another roster.
+#[test]
+#[ignore = "deep"]
+fn earlier_roster_with_the_listed_voters_allows_a_second_leader_if_both_are_wiped() {
+    assert!(find_two_leaders(2, 4, 2, Rule::ReturningVoters).is_some());
+    assert_eq!(find_two_leaders(2, 4, 1, Rule::ReturningVoters), None);
+    assert!(find_two_leaders(2, 4, 1, Rule::DividedAttendance).is_some());
+}
+
 #[test]
 #[ignore = "deep"]
 fn weaker_rules_allow_a_second_leader() {
@@ -205,7 +221,6 @@ fn weaker_rules_allow_a_second_leader() {
         Rule::FoundersSurviveDamage,
         Rule::AcrossGenerations,
         Rule::OutdatedList,
-        Rule::DividedAttendance,
     ] {
         assert!(find_two_leaders(3, 4, 2, rule).is_some(), "{rule:?}");
     }
