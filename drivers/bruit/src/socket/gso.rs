@@ -9,7 +9,7 @@ pub(crate) use linux::{accept, receive};
 #[cfg(target_os = "linux")]
 pub(crate) use linux::{is_supported, send};
 #[cfg(not(target_os = "linux"))]
-pub use other::{accept, receive};
+pub(crate) use other::{accept, receive};
 #[cfg(not(target_os = "linux"))]
 pub(crate) use other::{is_supported, send};
 
@@ -176,13 +176,13 @@ mod other {
     }
 
     /// Does nothing, because this platform has no GRO.
-    pub const fn accept<S>(_: &S) {}
+    pub(crate) const fn accept<S>(_: &S) {}
 
     /// Receives one datagram with `receive_one`.
     ///
     /// # Errors
     /// Returns the error of `receive_one`.
-    pub fn receive<S>(
+    pub(crate) fn receive<S>(
         socket: &S,
         buffer: &mut [u8],
         receive_one: impl Fn(&S, &mut [u8]) -> io::Result<(usize, SocketAddr)>,
