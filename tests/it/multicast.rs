@@ -2,9 +2,9 @@
 
 use bruit_core::wire::{Kind, describe};
 use bruit_sim::checks::Checks;
-use bruit_sim::{Join, NetworkConfig, Partition, Spawn, Violation};
+use bruit_sim::{Index, Join, NetworkConfig, Partition, Spawn, Violation};
 
-use crate::support::{Capture, Checked, Lan, ROUND_TRIP, indices, lan, link, secs};
+use crate::support::{Capture, Captured, Checked, Lan, ROUND_TRIP, indices, lan, link, secs};
 
 /// Starts members whose only seed is the multicast group.
 fn start(lan: &mut Lan, members: u32) -> Checked {
@@ -21,6 +21,24 @@ fn count(capture: &Capture, kind: Kind) -> usize {
         describe(bytes).expect("the datagram is valid").kinds().filter(|sent| *sent == kind).count()
     };
     capture.datagrams().iter().map(|datagram| kinds(&datagram.bytes)).sum()
+}
+
+/// Counts the JoinAnswers that result from the multicast Join of `joiner`.
+///
+/// The joiner's first probe can overtake the gossip about it. It then introduces itself with its record
+/// (rule A4), and that member's answer has nothing to do with the group.
+fn count_multicast_answers(capture: &Capture, joiner: Index) -> usize {
+    let mut introduced_to = Vec::new();
+    let mut answers = 0;
+    for Captured { from, bytes } in capture.datagrams() {
+        let datagram = describe(&bytes).expect("the datagram is valid");
+        match datagram.kinds().next() {
+            Some(Kind::Alive) if from == joiner => introduced_to.push(datagram.header.receiver),
+            Some(Kind::JoinAnswer) if !introduced_to.contains(&datagram.header.sender) => answers += 1,
+            _ => {}
+        }
+    }
+    answers
 }
 
 // Rule B15: only a sample of the members responds to a multicast join.
@@ -99,7 +117,7 @@ fn a_multicast_join_gets_few_responses_even_in_a_large_cluster() -> Checked {
 
         // The joiner sends one request to check that its id is free, and another to join.
         let echoes = count(&capture, Kind::JoinEcho);
-        let answers = count(&capture, Kind::JoinAnswer);
+        let answers = count_multicast_answers(&capture, Index(members));
         println!("{members} members: {echoes} echoes, {answers} answers");
         assert!((2..=40).contains(&echoes), "{members} members: {echoes} echoes");
         assert!((1..=3).contains(&answers), "{members} members: {answers} answers");
