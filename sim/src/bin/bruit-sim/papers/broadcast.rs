@@ -310,7 +310,9 @@ fn report(rows: &[Row]) -> Report {
                 Some(format!("{} {:.2} ({bytes:.0} B)", kind.get(0)?.as_str()?, kind.get(1)?.as_f64()?))
             })
             .collect();
-        let _ = writeln!(text, "{:<29} {:>6} : {}", row.name, row.members, kinds.join(", "));
+        if !kinds.is_empty() {
+            let _ = writeln!(text, "{:<29} {:>6} : {}", row.name, row.members, kinds.join(", "));
+        }
     }
 
     let numbers: Vec<_> = rows.iter().map(|row| row.numbers.clone()).collect();
