@@ -3,6 +3,8 @@
 use super::{By, Mutant};
 
 const THREE_VOTERS: &str = "coordination::election::voter::tests::three_voters_never_elect_two_leaders";
+const REJOIN: &str = "coordination::election::tests::procedures::guards::\
+    voter_that_rejoins_outwaits_a_longer_lease_of_a_stand_in_even_if_it_restarts";
 
 pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
@@ -107,13 +109,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.on_started(false, now);",
             "self.on_started(true, now);",
         )],
-        by: By::Unit(THREE_VOTERS),
+        by: By::Unit(REJOIN),
     },
     Mutant {
         name: "a-rejoin-keeps-the-history-complete",
         checks: &["E3"],
         patches: &[("core/src/coordination/election/waits.rs", "self.on_history_lost(now);", "")],
-        by: By::Unit(THREE_VOTERS),
+        by: By::Unit(REJOIN),
     },
     Mutant {
         name: "a-restart-resumes-the-votes-from-before-a-rejoin",
