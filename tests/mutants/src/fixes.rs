@@ -65,7 +65,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     },
     Mutant {
         name: "a-temporary-port-becomes-a-path",
-        checks: &["CE8", "CE10"],
+        checks: &["B18"],
         patches: &[
             (
                 "core/src/membership/swim/lifecycle/join.rs",
@@ -78,7 +78,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 "if is_known_as_live(holder) && false)",
             ),
         ],
-        by: By::Plan("a-temporary-port-replaces-a-working-path"),
+        by: By::Unit("membership::swim::tests::joins::known_member_does_not_validate_a_temporary_port"),
     },
     Mutant {
         name: "an-envelope-passes-only-one-forwarder",

@@ -125,6 +125,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.ballot.cover(0, 0, out);",
             "_ = out;",
         )],
-        by: By::Unit(THREE_VOTERS),
+        by: By::Unit(
+            "coordination::election::tests::procedures::guards::\
+            restart_after_a_rejoin_resumes_no_saved_votes",
+        ),
     },
 ];

@@ -143,13 +143,16 @@ fn clone_reseeds_when_a_join_echo_shows_its_original() {
 
 #[test]
 fn known_member_does_not_validate_a_temporary_port() {
-    let mut lan = converged(2);
-    contact_seed(&mut lan, addr(72));
-    membership_mut(&mut lan, 1).join_targets.update(addr(72), |join_target| join_target.uses_new_port = true);
+    for is_known in [false, true] {
+        let mut lan = converged(2);
+        lan.maps_new_ports = true;
+        contact_seed(&mut lan, addr(72));
+        membership_mut(&mut lan, 1).join_targets.update(addr(72), |target| target.uses_new_port = true);
 
-    let known = NameState::Held(holder(&lan));
-    deliver(&mut lan, 2, addr(72), echo(known));
-    assert!(membership_mut(&mut lan, 1).join_targets.new_port_joins.is_empty());
+        let name = if is_known { NameState::Held(holder(&lan)) } else { NameState::Unknown };
+        deliver(&mut lan, 2, addr(72), echo(name));
+        assert_eq!(cookies_sent(&lan, addr(72)).contains(&COOKIE), !is_known, "known: {is_known}");
+    }
 }
 
 #[test]

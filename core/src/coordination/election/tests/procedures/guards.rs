@@ -280,6 +280,31 @@ fn voter_that_rejoins_outwaits_a_longer_lease_of_a_stand_in_even_if_it_restarts(
     }
 }
 
+// Rule E25.
+#[test]
+fn restart_after_a_rejoin_resumes_no_saved_votes() {
+    for rejoins in [false, true] {
+        let mut cluster = Cluster::running(3);
+        cluster.lan.command(2, Command::Leave { within: Duration::from_secs(5) });
+        cluster.lan.run(1_000);
+        let clock_after_leave = cluster.lan.boot_from_disk(2).epoch;
+        cluster.lan.run(14_000);
+
+        // The leader's next renewal would void the saved votes too.
+        cluster.lan.side.insert(2, 1);
+        if rejoins {
+            cluster.lan.command(2, Command::Join { seeds: vec![addr(1)] });
+        }
+        cluster.lan.run(4_000);
+
+        // With a clock that is set back, the saved votes look recent. Only the rejoin has seen the absence.
+        cluster.lan.side.clear();
+        cluster.start([2], |start| start.boot.epoch = clock_after_leave);
+        cluster.lan.run(2_000);
+        assert_eq!(cluster.lan.nodes[&2].startup_wait(cluster.lan.now).is_some(), rejoins);
+    }
+}
+
 // Rules E3 and E25.
 #[test]
 fn incomplete_history_adds_no_wait_to_a_rolling_restart() {
