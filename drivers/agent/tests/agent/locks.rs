@@ -86,6 +86,7 @@ fn leaving_agent_releases_its_lock() {
     let dir = tempfile::tempdir().expect("a directory");
     let voters = ["--voters", "a,b,c"];
     let a = Agent::start_with_args(dir.path(), "a", &[], &voters);
+    a.wait_member("up", "a");
     let status = a.cli(&["status"]);
     assert!(String::from_utf8_lossy(&status.stdout).contains("missing: b, c"), "{status:?}");
 

@@ -199,6 +199,7 @@ fn a_request_before_the_first_roster_names_the_missing_voter() {
     let dir = tempfile::tempdir().expect("a directory");
     let agent =
         Agent::start_with(dir.path(), "a", &[], &["--voters", "a,b"], "[registers]\ntimeout = '50ms'\n");
+    agent.wait_member("up", "a");
     assert_outcome(&register(&agent, "put k v"), 4, "missing: b");
 }
 
