@@ -14,6 +14,7 @@ use super::log::seen::Ranges;
 use super::repair::send_states;
 use super::{Broadcast, BroadcastCtx, Timer};
 use crate::api::action::Notice;
+use crate::api::boot::Phase;
 use crate::base::backoff::Backoff;
 use crate::base::id::{MemberState, MessageId, NodeId};
 use crate::base::time::Time;
@@ -38,6 +39,8 @@ pub(super) struct HandOver {
     /// The member that is fetching the messages, if it has responded to the last offer.
     partner: Option<NodeId>,
     attempts: u8,
+    /// Whether this member is isolated, so that it has nobody to wait for.
+    has_given_up: bool,
 }
 
 impl Broadcast {
@@ -102,10 +105,10 @@ impl Broadcast {
         let origin = self.log.me();
         let Some((to, epoch)) = to.zip(self.log.get(origin, self.log.epoch())) else {
             // No member to wait for is owed the messages. But if this one is isolated, those that it sees as down are.
-            if peers.others() == 0 && peers.lists_any(&[MemberState::Down]) {
-                cx.out.notify(Notice::BroadcastsNotHandedOver);
+            hand_over.has_given_up = is_isolated(peers);
+            if !hand_over.has_given_up {
+                self.unconfirmed = Ranges::default();
             }
-            self.unconfirmed = Ranges::default();
             return;
         };
 
@@ -190,18 +193,27 @@ impl Broadcast {
     }
 
     pub(crate) fn has_handed_over(&self) -> bool {
-        self.hand_over.is_none() || self.unconfirmed.is_empty()
+        self.hand_over.as_ref().is_none_or(|hand_over| hand_over.has_given_up) || self.unconfirmed.is_empty()
     }
 
     /// Stops waiting for a receipt, because the leave is announced now.
     pub(crate) fn close_hand_over(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
-        // A leave without any time has no handover, and ends the first phase of the pending messages.
-        let was_awaited = self.hand_over.take().is_some() || self.log.cache.pending().messages > 0;
-        if was_awaited && !self.unconfirmed.is_empty() && peers.data_receivers().next().is_some() {
+        // A leave without any time has no handover, and ends the first phase of the pending messages. A leave during
+        // a rejoin has none either, so the messages that the previous leave has reported are still at risk.
+        let was_awaited = self.hand_over.take().is_some()
+            || self.log.cache.pending().messages > 0
+            || peers.phase() == Phase::Waiting;
+        let is_owed = peers.data_receivers().next().is_some() || is_isolated(peers);
+        if was_awaited && is_owed && !self.unconfirmed.is_empty() {
             cx.out.notify(Notice::BroadcastsNotHandedOver);
         }
         self.deadlines.cancel(Timer::HandOver);
     }
+}
+
+/// Returns whether all other members are Down. They may still run, and be owed the local messages.
+fn is_isolated(peers: Peers<'_>) -> bool {
+    peers.others() == 0 && peers.lists_any(&[MemberState::Down])
 }
 
 /// Announces handed-over messages to a few members at once, because this one may be the next to leave.

@@ -408,6 +408,21 @@ fn leaving_member_hands_over_unreplicated_keys() {
 
 // Rule D15.
 #[test]
+fn leave_during_a_rejoin_reports_only_a_failed_key_handover_again() {
+    for is_isolated in [false, true] {
+        let mut lan = lan(3);
+        lan.side.insert(1, u8::from(is_isolated));
+        lan.kv(1, [Write::put("k", "a")]);
+        lan.command(1, leave());
+        lan.run(10_000);
+
+        lan.leave_during_a_rejoin(1);
+        assert_eq!(lan.notices.contains(&(1, Notice::KvNotHandedOver { keys: 1 })), is_isolated);
+    }
+}
+
+// Rule D15.
+#[test]
 fn only_the_last_member_to_leave_reports_a_failed_key_handover() {
     let mut lan = lan(3);
     lan.kv(1, [Write::put("k", "a")]);

@@ -154,3 +154,20 @@ fn isolated_member_waits_for_nobody_but_reports_the_loss() {
     lan.command(1, LEAVE);
     assert!(lan.reports_loss(1) && lan.has_departed(1));
 }
+
+#[test]
+fn leave_during_a_rejoin_reports_the_loss_again() {
+    // After the long partition, the member sees the others as Down.
+    for partition_ms in [0, 120_000] {
+        let mut lan = lan(3, BroadcastConfig::relay());
+        lan.side.insert(1, 1);
+        lan.run(partition_ms);
+        lan.send_text(1, "paid");
+        lan.command(1, Command::Leave { within: Duration::from_millis(300) });
+        lan.run(400);
+        assert!(lan.reports_loss(1) && lan.has_departed(1));
+
+        lan.leave_during_a_rejoin(1);
+        assert!(lan.reports_loss(1) && lan.has_departed(1), "after {partition_ms} ms");
+    }
+}

@@ -163,7 +163,10 @@ fn leave_hands_over_the_last_writes() {
 
 #[test]
 fn leave_reports_a_map_that_nobody_has_confirmed() {
-    let lan = leave_after_writes(&[Kind::Frontiers]);
+    let mut lan = leave_after_writes(&[Kind::Frontiers]);
+    assert!(lan.notices.contains(&(5, Notice::MapNotHandedOver)));
+
+    lan.leave_during_a_rejoin(5);
     assert!(lan.notices.contains(&(5, Notice::MapNotHandedOver)));
 }
 
