@@ -14,7 +14,6 @@ use super::log::seen::Ranges;
 use super::repair::send_states;
 use super::{Broadcast, BroadcastCtx, Timer};
 use crate::api::action::Notice;
-use crate::api::boot::Phase;
 use crate::base::backoff::Backoff;
 use crate::base::id::{MemberState, MessageId, NodeId};
 use crate::base::time::Time;
@@ -104,7 +103,7 @@ impl Broadcast {
 
         let origin = self.log.me();
         let Some((to, epoch)) = to.zip(self.log.get(origin, self.log.epoch())) else {
-            // No member to wait for is owed the messages. But if this one is isolated, those that it sees as down are.
+            // No member to wait for is owed the messages. But if this one is isolated, the hidden and Down ones are.
             hand_over.has_given_up = is_isolated(peers);
             if !hand_over.has_given_up {
                 self.unconfirmed = Ranges::default();
@@ -199,10 +198,9 @@ impl Broadcast {
     /// Stops waiting for a receipt, because the leave is announced now.
     pub(crate) fn close_hand_over(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         // A leave without any time has no handover, and ends the first phase of the pending messages. A leave during
-        // a rejoin has none either, so the messages that the previous leave has reported are still at risk.
-        let was_awaited = self.hand_over.take().is_some()
-            || self.log.cache.pending().messages > 0
-            || peers.phase() == Phase::Waiting;
+        // a rejoin may have none either, so the messages that the previous leave has reported are still at risk.
+        let was_awaited =
+            self.hand_over.take().is_some() || self.log.cache.pending().messages > 0 || peers.is_joining();
         let is_owed = peers.data_receivers().next().is_some() || is_isolated(peers);
         if was_awaited && is_owed && !self.unconfirmed.is_empty() {
             cx.out.notify(Notice::BroadcastsNotHandedOver);
@@ -211,9 +209,9 @@ impl Broadcast {
     }
 }
 
-/// Returns whether all other members are Down. They may still run, and be owed the local messages.
+/// Returns whether all other members are hidden or Down. They may still run, and be owed the local messages.
 fn is_isolated(peers: Peers<'_>) -> bool {
-    peers.others() == 0 && peers.lists_any(&[MemberState::Down])
+    peers.receivers().next().is_none() && (peers.others() > 0 || peers.lists_any(&[MemberState::Down]))
 }
 
 /// Announces handed-over messages to a few members at once, because this one may be the next to leave.

@@ -17,6 +17,7 @@ use super::postpone::Reason;
 use super::table::{ExpiryResult, MergeResult, Table, id_of};
 use super::{Cursor, Resync};
 use crate::api::action::Notice;
+use crate::api::boot::Phase;
 use crate::api::command::{Answer, Command, Expect, Write};
 use crate::api::config::Config;
 use crate::api::error::{Field, Rejected};
@@ -394,14 +395,14 @@ fn leaving_member_hands_over_unreplicated_keys() {
     lan.run(3);
 
     lan.command(1, leave());
-    assert_eq!(lan.nodes[&1].phase(), crate::api::boot::Phase::Leaving);
+    assert_eq!(lan.nodes[&1].phase(), Phase::Leaving);
     lan.run(3);
     lan.dropped_kinds.clear();
     let late = Command::Kv(Vec::from([Write::put("k", "b")]));
     assert_eq!(lan.refused(1, late), Rejected::Leaving);
 
     lan.run(1_500);
-    assert_eq!(lan.nodes[&1].phase(), crate::api::boot::Phase::Left);
+    assert_eq!(lan.nodes[&1].phase(), Phase::Left);
     assert!(lan.all_have("k", Some("a")), "{:?}", lan.values("k"));
     assert!(!lan.notices.iter().any(|(_, notice)| matches!(notice, Notice::KvNotHandedOver { .. })));
 }
@@ -416,8 +417,14 @@ fn leave_during_a_rejoin_reports_only_a_failed_key_handover_again() {
         lan.command(1, leave());
         lan.run(10_000);
 
-        lan.leave_during_a_rejoin(1);
-        assert_eq!(lan.notices.contains(&(1, Notice::KvNotHandedOver { keys: 1 })), is_isolated);
+        for phase in [Phase::Waiting, Phase::Running] {
+            lan.leave_during_a_rejoin(1, phase);
+            assert_eq!(
+                lan.notices.contains(&(1, Notice::KvNotHandedOver { keys: 1 })),
+                is_isolated,
+                "{phase:?}"
+            );
+        }
     }
 }
 
@@ -431,10 +438,7 @@ fn only_the_last_member_to_leave_reports_a_failed_key_handover() {
         lan.command(id, leave());
     }
     lan.run(1_000);
-    assert!(
-        lan.nodes.values().all(|node| node.phase() == crate::api::boot::Phase::Left),
-        "no leave times out"
-    );
+    assert!(lan.nodes.values().all(|node| node.phase() == Phase::Left), "no leave times out");
     let notices =
         lan.notices.iter().filter(|(_, notice)| matches!(notice, Notice::KvNotHandedOver { keys: 1 }));
     assert_eq!(notices.map(|(id, _)| *id).collect::<Vec<_>>(), [3]);

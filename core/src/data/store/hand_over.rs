@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Store, Timer};
 use crate::api::action::Notice;
-use crate::api::boot::Phase;
 use crate::base::backoff::Backoff;
 use crate::base::id::NodeId;
 use crate::membership::swim::Peers;
@@ -68,7 +67,7 @@ impl Store {
         }
 
         self.hand_over = Some(HandOver { unconfirmed, declined: BTreeSet::new(), attempts: 0 });
-        self.has_failed_hand_over = false;
+        self.has_failed_hand_over &= peers.is_joining();
         self.offer_maps(peers, cx);
         !self.has_handed_over()
     }
@@ -210,7 +209,7 @@ impl Store {
     pub(crate) fn close_hand_over(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) {
         // A leave without any time has no handover, and sends only as many writes as the pace allows.
         let is_lost = if self.is_handing_over() { !self.has_handed_over() } else { self.local.unsent };
-        let is_still_lost = self.has_failed_hand_over && peers.phase() == Phase::Waiting;
+        let is_still_lost = self.has_failed_hand_over && (self.is_handing_over() || peers.is_joining());
         if is_still_lost || is_lost && peers.data_receivers().next().is_some() {
             self.has_failed_hand_over = true;
             cx.out.notify(Notice::MapNotHandedOver);

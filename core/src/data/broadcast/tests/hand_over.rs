@@ -1,6 +1,7 @@
 //! The broadcasts of a member that leaves, and the reports of one that is isolated (rules C6 and C20).
 
 use super::*;
+use crate::api::boot::Phase;
 use crate::api::command::Admission;
 use crate::api::config::AdmissionPolicy;
 use crate::api::error::Rejected;
@@ -66,9 +67,7 @@ fn leave_waits_for_nobody_if_all_leave() {
         lan.command(id, LEAVE);
     }
     lan.run(1_000);
-    assert!(
-        (1..=3).all(|id| !lan.reports_loss(id) && lan.nodes[&id].phase() != crate::api::boot::Phase::Running)
-    );
+    assert!((1..=3).all(|id| !lan.reports_loss(id) && lan.nodes[&id].phase() != Phase::Running));
 }
 
 #[test]
@@ -85,19 +84,24 @@ fn leave_does_not_wait_for_a_member_that_has_joined_after_the_message() {
 }
 
 #[test]
-fn message_that_was_sent_before_any_member_was_admitted_is_handed_over() {
-    let mut lan = lan(1, BroadcastConfig::relay());
-    let mut cautious = config(BroadcastConfig::relay());
-    cautious.membership.admission = AdmissionPolicy::Ask(Duration::from_secs(60));
-    lan.start(boot(2, 1), &cautious);
-    lan.run(100);
-    lan.send_text(2, "paid");
+fn message_that_was_sent_before_any_member_was_admitted_is_handed_over_or_reported() {
+    for admits in [false, true] {
+        let mut lan = lan(1, BroadcastConfig::relay());
+        let mut cautious = config(BroadcastConfig::relay());
+        cautious.membership.admission = AdmissionPolicy::Ask(Duration::from_secs(60));
+        lan.start(boot(2, 1), &cautious);
+        lan.run(100);
+        lan.send_text(2, "paid");
 
-    lan.command(2, Command::Admit { id: NodeId(1), admission: Admission::Accept });
-    lan.command(2, LEAVE);
-    lan.run(10_000);
-    assert!(lan.has_departed(2) && !lan.reports_loss(2));
-    assert_eq!(lan.delivered(1), ["paid"]);
+        if admits {
+            lan.command(2, Command::Admit { id: NodeId(1), admission: Admission::Accept });
+        }
+        lan.command(2, LEAVE);
+        lan.run(10_000);
+        assert!(lan.has_departed(2));
+        assert_eq!(lan.reports_loss(2), !admits);
+        assert_eq!(lan.delivered(1) == ["paid"], admits);
+    }
 }
 
 #[test]
@@ -167,7 +171,9 @@ fn leave_during_a_rejoin_reports_the_loss_again() {
         lan.run(400);
         assert!(lan.reports_loss(1) && lan.has_departed(1));
 
-        lan.leave_during_a_rejoin(1);
-        assert!(lan.reports_loss(1) && lan.has_departed(1), "after {partition_ms} ms");
+        for phase in [Phase::Waiting, Phase::Running] {
+            lan.leave_during_a_rejoin(1, phase);
+            assert!(lan.reports_loss(1) && lan.has_departed(1), "{phase:?}, after {partition_ms} ms");
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! The maps of members that join or leave (rule D15), and the writes that need the disk (rule D7).
 
 use super::*;
+use crate::api::boot::Phase;
 use crate::api::readiness::Readiness;
 
 fn readiness(lan: &Lan, id: u64) -> Readiness {
@@ -166,8 +167,10 @@ fn leave_reports_a_map_that_nobody_has_confirmed() {
     let mut lan = leave_after_writes(&[Kind::Frontiers]);
     assert!(lan.notices.contains(&(5, Notice::MapNotHandedOver)));
 
-    lan.leave_during_a_rejoin(5);
-    assert!(lan.notices.contains(&(5, Notice::MapNotHandedOver)));
+    for phase in [Phase::Waiting, Phase::Running] {
+        lan.leave_during_a_rejoin(5, phase);
+        assert!(lan.notices.contains(&(5, Notice::MapNotHandedOver)), "{phase:?}");
+    }
 }
 
 /// Lets two of three members write and leave, while the third receives nothing for a moment.
