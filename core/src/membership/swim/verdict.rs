@@ -81,6 +81,7 @@ impl Members {
         let stored = self.table.get(id).and_then(|entry| entry.record(&mut buffer));
         if stored.is_none_or(|stored| stored.incarnation().epoch != record.incarnation().epoch) {
             cx.signals.push(Signal::MemberKnown(id));
+            self.link_flags.on_new_process();
         }
 
         let change = match stored {

@@ -129,9 +129,15 @@ impl Members {
         }
     }
 
-    /// Ends a series of incidents that has not continued. The caller repeats this in each probe period.
+    /// Ends a series of incidents that has not continued, or whose flag only a newcomer would apply. The caller repeats
+    /// this in each probe period.
     pub(super) fn expire_link_incidents(&mut self, cx: &mut Ctx<'_>) {
-        if self.link_monitor.incidents > 0 && cx.now >= self.link_monitor.until {
+        let has_expired = self.link_monitor.incidents > 0 && cx.now >= self.link_monitor.until;
+
+        // The newcomer would hide this member, which reports itself as ready. A link that is still bad sets a new flag.
+        let is_misleading =
+            self.link_monitor.is_bad() && self.link_flags.disagrees_with_newcomer(self.table.live());
+        if has_expired || is_misleading {
             self.link_monitor.incidents = 0;
             self.publish_link_flag(cx);
         }

@@ -114,6 +114,37 @@ fn flags_of_more_than_a_quarter_are_ignored_until_nearly_all_have_cleared() {
 }
 
 #[test]
+fn flags_that_outlast_a_surge_are_withdrawn_once_a_process_has_started() {
+    // Member 1 restarts, and member 9 is new.
+    for (newcomer, starts_during_surge) in [(1, false), (1, true), (9, false), (9, true)] {
+        let mut lan = converged(8);
+        let start = |lan: &mut Lan| {
+            let epoch = 1 + lan.now.as_nanos();
+            lan.start_with_seeds(newcomer, boot(newcomer, epoch), &Config::lan("test"), &[2]);
+            lan.run(5_000);
+        };
+        for id in 6..=8 {
+            lan.flag_link(id, true);
+        }
+
+        if starts_during_surge {
+            start(&mut lan);
+            assert!(lan.nodes[&8].bad_link().is_some(), "the newcomer sees too many flags itself");
+        }
+        lan.flag_link(6, false);
+        if !starts_during_surge {
+            start(&mut lan);
+        }
+
+        assert!(
+            lan.nodes.keys().all(|id| lan.hidden_at(*id).is_empty()),
+            "{newcomer}, {starts_during_surge}"
+        );
+        assert_eq!(lan.nodes[&8].readiness(lan.now), Readiness::Ready);
+    }
+}
+
+#[test]
 fn a_joiner_hides_the_same_members_as_the_others() {
     let mut lan = converged(8);
     lan.flag_link(1, true);
