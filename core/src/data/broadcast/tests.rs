@@ -381,6 +381,34 @@ fn late_joiner_receives_history_only_if_configured() {
 
 // Rule C4.
 #[test]
+fn ordered_history_waits_for_a_holder_that_is_not_admitted_yet() {
+    let broadcast =
+        BroadcastConfig { history: History::Cached, order: Order::Origin, ..BroadcastConfig::relay() };
+    let mut lan = lan(2, broadcast.clone());
+    lan.send_text(1, "old");
+    lan.run(40_000);
+    lan.command(1, Command::Leave { within: Duration::from_secs(1) });
+    lan.run(2_000);
+
+    // Member 3 knows of the message, but only member 2 has it.
+    lan.dropped_from.push((2, Kind::Publish));
+    lan.start_with_seeds(3, boot(3, 1), &config(broadcast.clone()), &[2]);
+    lan.run(2_000);
+
+    let mut cautious = config(broadcast);
+    cautious.membership.admission = crate::AdmissionPolicy::Ask(Duration::from_secs(5));
+    lan.start_with_seeds(4, boot(4, 1), &cautious, &[3]);
+    lan.run(100);
+    lan.command(4, Command::Admit { id: NodeId(3), admission: crate::Admission::Accept });
+    lan.run(4_000);
+
+    lan.dropped_from.clear();
+    lan.run(20_000);
+    assert_eq!(lan.delivered(4), ["old"]);
+}
+
+// Rule C4.
+#[test]
 fn lone_member_counts_as_joined_only_once_it_meets_a_peer() {
     for (history, expected) in
         [(History::Cached, vec!["after", "before"]), (History::SinceJoin, vec!["after"])]
