@@ -16,7 +16,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-gap-inherits-the-age-that-a-peer-reports",
         checks: &["CB3"],
         patches: &[
-            ("core/src/data/broadcast/repair.rs", "if bcx.settings().order != Order::Origin {", "if false {"),
+            ("core/src/data/broadcast/repair.rs", "if bcx.settings().order != Order::Origin ||", "if"),
             (
                 "core/src/data/broadcast/repair.rs",
                 ".lost_after.max(bcx.log.time_since_join(bcx.cx.now));",
