@@ -22,8 +22,10 @@ use std::vec::Vec;
 use super::log::cache::Cache;
 use super::queue::Queue;
 use crate::api::action::{Notice, Reached};
-use crate::api::command::{Broadcast, Command};
-use crate::api::config::{BroadcastConfig, Config, FirstPhase, History, Order, PersistSeen, Repair};
+use crate::api::command::{Admission, Broadcast, Command};
+use crate::api::config::{
+    AdmissionPolicy, BroadcastConfig, Config, FirstPhase, History, Order, PersistSeen, Repair,
+};
 use crate::api::error::{Field, Rejected};
 use crate::api::event::Event;
 use crate::base::id::{NodeId, Slot};
@@ -396,10 +398,10 @@ fn ordered_history_waits_for_a_holder_that_is_not_admitted_yet() {
     lan.run(2_000);
 
     let mut cautious = config(broadcast);
-    cautious.membership.admission = crate::AdmissionPolicy::Ask(Duration::from_secs(5));
+    cautious.membership.admission = AdmissionPolicy::Ask(Duration::from_secs(5));
     lan.start_with_seeds(4, boot(4, 1), &cautious, &[3]);
     lan.run(100);
-    lan.command(4, Command::Admit { id: NodeId(3), admission: crate::Admission::Accept });
+    lan.command(4, Command::Admit { id: NodeId(3), admission: Admission::Accept });
     lan.run(4_000);
 
     lan.dropped_from.clear();

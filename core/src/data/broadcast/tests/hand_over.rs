@@ -2,8 +2,6 @@
 
 use super::*;
 use crate::api::boot::Phase;
-use crate::api::command::Admission;
-use crate::api::config::AdmissionPolicy;
 use crate::api::error::Rejected;
 use crate::tests::lan::boot;
 
