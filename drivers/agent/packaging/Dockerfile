@@ -1,8 +1,8 @@
 # Container image for the bruit agent. Build it from the repository root, with the tag that kubernetes/bruit.yaml uses:
 #
-#   docker build -f drivers/agent/packaging/Dockerfile -t bruit:0.2.0 .
-#   export BRUIT_KEYRING_TEXT=$(docker run --rm bruit:0.2.0 keygen)   # once; all members need the same key
-#   docker run --rm -e BRUIT_CLUSTER=shop -e BRUIT_KEYRING_TEXT -p 7946:7946/udp -v bruit:/var/lib/bruit bruit:0.2.0
+#   docker build -f drivers/agent/packaging/Dockerfile -t bruit:0.3.0 .
+#   export BRUIT_KEYRING_TEXT=$(docker run --rm bruit:0.3.0 keygen)   # once; all members need the same key
+#   docker run --rm -e BRUIT_CLUSTER=shop -e BRUIT_KEYRING_TEXT -p 7946:7946/udp -v bruit:/var/lib/bruit bruit:0.3.0
 #
 # Every option of `bruit agent` can be set with an environment variable, such as BRUIT_JOIN or BRUIT_ADVERTISE.
 

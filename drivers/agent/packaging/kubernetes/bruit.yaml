@@ -72,7 +72,7 @@ spec:
       containers:
         - name: bruit
           # With a tag other than `latest`, Kubernetes uses a locally loaded image, as in kind and minikube.
-          image: bruit:0.2.0
+          image: bruit:0.3.0
           command: ["bruit", "agent"]
           env:
             - { name: BRUIT_CLUSTER, value: shop }
@@ -170,7 +170,7 @@ spec:
       initContainers:
         - name: bruit
           restartPolicy: Always
-          image: bruit:0.2.0
+          image: bruit:0.3.0
           command: ["bruit", "agent"]
           env:
             - { name: BRUIT_CLUSTER, value: shop }
@@ -222,9 +222,9 @@ spec:
         # `run` and BRUIT_CONTROL, the path of the socket. It can use docs/control-protocol.md directly, or run the
         # `bruit` command. That binary is static, so one line in your Dockerfile adds it to any Linux image:
         #
-        #   COPY --from=bruit:0.2.0 /usr/local/bin/bruit /usr/local/bin/
+        #   COPY --from=bruit:0.3.0 /usr/local/bin/bruit /usr/local/bin/
         - name: app
-          image: bruit:0.2.0
+          image: bruit:0.3.0
           command:
             - sh
             - -c

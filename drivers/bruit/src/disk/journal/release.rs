@@ -2,7 +2,7 @@
 
 /// The released commits of each earlier version. A release cannot contain its own commit hash, so **each
 /// release must add the row for the previous release**.
-const RELEASES: [(&str, &str); 11] = [
+const RELEASES: [(&str, &str); 12] = [
     ("0.1.0", "7517a0c"),
     ("0.1.1", "1d98d4a or 2e71a09"),
     ("0.1.2", "44b95e9"),
@@ -14,6 +14,7 @@ const RELEASES: [(&str, &str); 11] = [
     ("0.1.8", "93b9ac2"),
     ("0.1.9", "33a2d63"),
     ("0.1.10", "e35868b"),
+    ("0.2.0", "c49e410"),
 ];
 
 /// Returns the commit of an earlier version, or its commits joined by "or".
