@@ -14,33 +14,25 @@ import tempfile
 from pathlib import Path
 
 from agents import ENV
-from rolling import check, loaded_cluster, upgrade
+from rolling import loaded_cluster, upgrade
 
-BIND = "--bind 0.0.0.0:{port}"
-STATE = " --state {name}"
+OPTIONS = "--bind 0.0.0.0:{port} --state {name}"
 MANUAL = Path(__file__).resolve().parents[2] / "docs/tcp-and-tls.md"
 
 
 def with_key(old: Path, new: Path, secrets: Path) -> None:
-    """Persistent voters with a key, which keep their failover time."""
+    """Voters with a key, and the lease term of the templates."""
     subprocess.run([old, "keygen", "--add", secrets / "keyring"], check=True)
     ENV["BRUIT_KEYRING"] = str(secrets / "keyring")
 
-    with loaded_cluster(old, new, BIND + STATE + " --persistent-voters") as (load, workers):
-        for agent in load.agents:
-            agent.options += " --lease-term 1s"
+    with loaded_cluster(old, new, OPTIONS + " --lease-term 1s") as (load, workers):
         upgrade(load, workers, new)
 
 
 def without_key(old: Path, new: Path, secrets: Path) -> None:
-    """Default voters, which have neither a state directory nor a key."""
-    with loaded_cluster(old, new, BIND) as (load, workers):
-        for agent in load.agents:
-            agent.options += STATE
-            load.restart(agent, old)
-            check(f"{agent.name} has a state directory", load, workers)
-
-        ENV["BRUIT_KEYRING_TEXT"] = "unsealed"
+    """Voters without encryption."""
+    ENV["BRUIT_KEYRING_TEXT"] = "unsealed"
+    with loaded_cluster(old, new, OPTIONS) as (load, workers):
         upgrade(load, workers, new)
 
 
@@ -56,7 +48,7 @@ def over_tls(old: Path, new: Path, secrets: Path) -> None:
         BRUIT_TLS_KEY_FILE=str(secrets / "tls.key"),
     )
 
-    with loaded_cluster(old, new, BIND + STATE) as (load, workers):
+    with loaded_cluster(old, new, OPTIONS) as (load, workers):
         variables = {**ENV, "BRUIT_CLUSTER": "upgrade"}
         subprocess.run(
             [new, "config", "--check", "/dev/null"], env=variables, check=True, stdout=subprocess.DEVNULL

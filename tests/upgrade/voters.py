@@ -8,7 +8,7 @@ import threading
 import time
 from pathlib import Path
 
-from agents import ENV, Agent, cluster, until
+from agents import Agent, cluster, until
 
 # A job takes a kernel lock without waiting, so that an overlap shows, and appends its token.
 JOB = 'flock -n job.lock sh -c "echo $BRUIT_TOKEN >> tokens; sleep 0.05" || echo overlap >> tokens'
@@ -83,10 +83,6 @@ def main() -> None:
     if len(sys.argv) != 3:
         sys.exit(__doc__)
     old, new = (Path(os.path.abspath(argument)) for argument in sys.argv[1:])
-
-    # Without the variable, the voters of 0.1.10 are of its other kind.
-    upgrade(old, new)
-    ENV["BRUIT_PERSISTENT_VOTERS"] = "true"
     upgrade(old, new)
 
 

@@ -333,6 +333,7 @@ fn old_journal_is_listed_with_the_commit_that_can_replay_it() {
         ("0.1.8", "93b9ac2"),
         ("0.1.9", "33a2d63"),
         ("0.1.10", "e35868b"),
+        ("0.2.0", "c49e410"),
     ] {
         let journal = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/fixtures/{commit}/journal"));
         let (code, lines, error) = replay(&journal, &["--events"]);

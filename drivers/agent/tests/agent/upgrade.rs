@@ -21,10 +21,12 @@ fn copy_state(release: &str, source: &str, name: &str) -> tempfile::TempDir {
     dir
 }
 
+/// Copies a fixture's state without its `identity`, so that it stands for the original directory.
 fn copy_state_to(state: &Path, release: &str, source: &str) {
     fs::create_dir(state).expect("created");
 
-    for file in fs::read_dir(fixture(release).join(source)).expect("listed").flatten() {
+    let files = fs::read_dir(fixture(release).join(source)).expect("listed").flatten();
+    for file in files.filter(|file| file.file_name() != "identity") {
         fs::copy(file.path(), state.join(file.file_name())).expect("copied");
     }
 }
@@ -173,6 +175,7 @@ const V0_1_9: Release =
     Release { commit: "33a2d63", options: &["--persistent-voters"], fence: 1_799_060_360_146_190_337 };
 const V0_1_10: Release =
     Release { commit: "e35868b", options: &["--persistent-voters"], fence: 1_799_156_276_698_021_889 };
+const V0_2_0: Release = Release { commit: "c49e410", options: &[], fence: 1_799_527_085_920_747_521 };
 
 /// Starts these voters on their state directories of a release, with a new encryption key.
 fn start_voters<const N: usize>(release: &Release, dir: &Path, names: [&str; N]) -> [Agent; N] {
@@ -231,6 +234,11 @@ fn any_two_voters_of_0_1_9_restore_the_registers_the_fences_and_the_kv_store() {
 #[test]
 fn any_two_voters_of_0_1_10_restore_the_registers_the_fences_and_the_kv_store() {
     assert_any_two_voters_restore(&V0_1_10);
+}
+
+#[test]
+fn any_two_voters_of_0_2_0_restore_the_registers_the_fences_and_the_kv_store() {
+    assert_any_two_voters_restore(&V0_2_0);
 }
 
 fn assert_any_two_voters_restore(release: &Release) {
@@ -298,6 +306,11 @@ fn json_output_has_every_field_of_0_1_10() {
     assert_json_output_has_every_field(&V0_1_10);
 }
 
+#[test]
+fn json_output_has_every_field_of_0_2_0() {
+    assert_json_output_has_every_field(&V0_2_0);
+}
+
 fn assert_json_output_has_every_field(release: &Release) {
     let dir = tempfile::tempdir().expect("a directory");
     let [_a, _b, c] = &start_voters(release, dir.path(), ["a", "b", "c"]);
@@ -359,6 +372,40 @@ fn a_sole_voter_of_0_1_9_keeps_its_data() {
 #[test]
 fn a_sole_voter_of_0_1_10_keeps_its_data() {
     assert_sole_voter_keeps_its_data(&V0_1_10);
+}
+
+#[test]
+fn a_sole_voter_of_0_2_0_keeps_its_data() {
+    assert_sole_voter_keeps_its_data(&V0_2_0);
+}
+
+#[test]
+fn backup_of_0_2_0_restores_long_registers_a_layered_map_and_values_with_a_ttl() {
+    let dir = copy_state(V0_2_0.commit, "state-layers", "l");
+    let identity = fixture(V0_2_0.commit).join("state-layers/identity");
+    fs::copy(identity, dir.path().join("l/identity")).expect("copied");
+
+    let voter =
+        Agent::start_with(dir.path(), "l", &[], &["--cluster", "layers", "--voters", "l"], SHORT_LEASE);
+    voter.wait("the report of the copy", |line| line.to_string().contains("is a copy"));
+    let registers = output_once_serving(&voter, &["register", "export"]);
+    assert!(registers == output_of(&V0_2_0, "layers-registers.jsonl"), "the registers differ");
+
+    let map = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).expect("JSON");
+    let restored = voter.cli(&["snapshot", "--json"]).stdout;
+    assert!(map(&restored) == map(&output_of(&V0_2_0, "layers-map.json")), "the maps differ");
+
+    // The rest of a TTL depends on the day of the test.
+    let entries = |export: &[u8]| -> Vec<(Value, bool)> {
+        let entry = |line: &[u8]| {
+            let mut entry = map(line);
+            let life = entry.as_object_mut().expect("an object").remove("life_ms");
+            (entry, life.is_some())
+        };
+        export.trim_ascii().split(|byte| *byte == b'\n').map(entry).collect()
+    };
+    let export = output_once_serving(&voter, &["kv", "export"]);
+    assert!(entries(&export) == entries(&output_of(&V0_2_0, "layers-kv.jsonl")), "the KV stores differ");
 }
 
 fn assert_sole_voter_keeps_its_data(release: &Release) {
