@@ -1,7 +1,8 @@
 //! An operator's ordinary mistakes, at random, beside holders that keep running.
 //!
 //! Voters are wiped, restored from any earlier copy, started without their volumes and later with them, and given
-//! outdated lists and wrong cluster names. Crashes, partitions and roster changes happen meanwhile. No lock may have
+//! outdated lists and wrong cluster names. Former voters are restored, and the voters change back to an earlier list.
+//! Crashes, partitions and roster changes happen meanwhile. No lock may have
 //! two holders, no token may fall, no write may be lost silently, and service must return, if necessary by the remedy
 //! that health names.
 //!

@@ -46,8 +46,8 @@ pub enum Readiness {
     /// The member is a voter, and does not count towards the majority of the [registers](crate::registers)
     /// yet, or has not caught up since its start. Stopping another voter now could make them unavailable.
     NotAdmitted,
-    /// The member is a voter that has started without a roster, and abstains until a majority of the voters
-    /// confirms the roster that it has found.
+    /// The member is a voter that may have lost a later roster, as after a start with an empty or restored
+    /// directory. It abstains until a majority of the voters confirms its roster.
     Unconfirmed,
     /// The roster gives this member a vote, but its `election.mode` is not `Lease`, so it never votes.
     NotVoting,
@@ -129,8 +129,8 @@ impl fmt::Display for Readiness {
                  or has not caught up. Do not stop another voter, and see `bruit register status`",
             ),
             Self::Unconfirmed => f.write_str(
-                "roster unconfirmed: this voter started without a roster, and abstains until a majority of the \
-                 voters confirms it. If this persists, check that all voters run and reach each other. Only if half or \
+                "roster unconfirmed: this voter may have lost a later roster, and abstains until a majority of the \
+                 voters confirms its own. If this persists, check that all voters run and reach each other. Only if half or \
                  more of them have lost their disks, stop those, and run `bruit recover` with the names of the others",
             ),
             Self::NotVoting => f.write_str(

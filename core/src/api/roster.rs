@@ -186,6 +186,28 @@ impl fmt::Display for RosterVersion {
     }
 }
 
+/// The random number that voters have drawn when they last continued a roster by attendance (rule E33). Later changes
+/// keep it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Founding(pub(crate) u64);
+
+impl Founding {
+    /// The founding of a first roster.
+    pub(crate) const FIRST: Self = Self(0);
+
+    /// The bytes that any other founding adds to an encoded roster.
+    pub(crate) const BYTES: usize = size_of::<u64>();
+
+    pub(crate) const fn from_random(random: u64) -> Self {
+        Self(random | 1)
+    }
+}
+
+// The flags of an encoded roster.
+const CLOSED_FLAG: u8 = 1;
+const LEASED_FLAG: u8 = 2;
+const HAS_FOUNDING: u8 = 4;
+
 // The flags of an encoded roster entry.
 const VOTER_FLAG: u8 = 1;
 const REMOVED_FLAG: u8 = 2;
@@ -348,16 +370,30 @@ impl Roster {
     /// encodings.
     #[must_use]
     pub fn bytes(&self) -> Vec<u8> {
+        self.bytes_with(Founding::FIRST)
+    }
+
+    /// Encodes the roster as members store and exchange it.
+    pub(crate) fn bytes_with(&self, founding: Founding) -> Vec<u8> {
+        let flag = |is_set: bool, flag| if is_set { flag } else { 0 };
+        let has_founding = founding != Founding::FIRST;
+
         let mut out = Vec::new();
         out.put_u8(match self.rule {
             Rule::Majority => 0,
             Rule::ActiveDomains => 1,
             Rule::Always => 2,
         });
-        out.put_u8(u8::from(self.closed) | u8::from(self.leased) << 1);
+        out.put_u8(
+            flag(self.closed, CLOSED_FLAG)
+                | flag(self.leased, LEASED_FLAG)
+                | flag(has_founding, HAS_FOUNDING),
+        );
+        if has_founding {
+            out.put_u64(founding.0);
+        }
 
         for (id, seat) in &self.nodes {
-            let flag = |is_set: bool, flag| if is_set { flag } else { 0 };
             out.put_id(*id);
             out.put_u8(
                 flag(seat.voter, VOTER_FLAG)
@@ -382,6 +418,12 @@ impl Roster {
     /// # Errors
     /// Fails if the bytes are truncated, or are not the canonical encoding of a valid roster.
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let (roster, founding) = Self::read_with_founding(bytes)?;
+        if founding == Founding::FIRST { Ok(roster) } else { Err(DecodeError::Invalid("roster")) }
+    }
+
+    /// Decodes the output of [`bytes_with`](Self::bytes_with).
+    pub(crate) fn read_with_founding(bytes: &[u8]) -> Result<(Self, Founding), DecodeError> {
         let mut reader = Reader::new(bytes);
         let rule = match reader.u8()? {
             0 => Rule::Majority,
@@ -390,7 +432,13 @@ impl Roster {
             _ => return Err(DecodeError::Invalid("rule")),
         };
         let flags = reader.u8()?;
-        let mut roster = Self { rule, closed: flags & 1 == 1, leased: flags & 2 == 2, ..Self::default() };
+        let founding = if flags & HAS_FOUNDING == 0 { Founding::FIRST } else { Founding(reader.u64()?) };
+        let mut roster = Self {
+            rule,
+            closed: flags & CLOSED_FLAG != 0,
+            leased: flags & LEASED_FLAG != 0,
+            ..Self::default()
+        };
 
         while reader.remaining() > 0 {
             let id = reader.id()?;
@@ -413,9 +461,9 @@ impl Roster {
         }
 
         // A roster's version contains a hash of its bytes, so only the canonical encoding is valid.
-        if roster.validate().is_err() || roster.bytes() != bytes {
+        if roster.validate().is_err() || roster.bytes_with(founding) != bytes {
             return Err(DecodeError::Invalid("roster"));
         }
-        Ok(roster)
+        Ok((roster, founding))
     }
 }

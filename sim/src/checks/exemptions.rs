@@ -30,9 +30,9 @@ exemptions! {
         ForgedVote: "nobody forges datagrams",
         /// A spoofer has sent a lock message, such as a grant in place of the leader.
         ForgedGrant: "nobody forges datagrams",
-        /// A member has led under a roster whose successor one of its voters had lost with its disk. A directory
-        /// from a backup, or an outdated list of voters, has let it confirm that roster.
-        OutdatedRoster: "Do not return a voter to a state directory from before",
+        /// A member has led under a roster whose successor one of its voters had lost with its disk. An unrecognised
+        /// snapshot has skipped the confirmation, or half or more of the voters were wiped and had an outdated list.
+        OutdatedRoster: "Do not return a voter to a snapshot from before",
         /// A voter has restarted without its promises since the earlier token was issued (rule E5).
         ForgottenPromises: "If a majority of the voters is wiped or restored, that relies on their wall clocks",
         /// The member has resumed from a snapshot, so its copy shares the boot of its original.

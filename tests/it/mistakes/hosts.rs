@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use bruit_core::quorum::Voters;
-use bruit_core::registers::LogLoss;
-use bruit_core::{Boot, Command, Config, ConfigError, ElectionMode, Node, NodeId, Slot, Time, Version};
+use bruit_core::{
+    Boot, Command, Config, ConfigError, ElectionMode, Node, NodeId, Slot, Time, Version, distrust_copy,
+};
 use bruit_sim::{Epochs, Index, Join, Memory, NetworkConfig, Sim, Spawn};
 
 use crate::support::{Checked, link};
@@ -37,10 +38,13 @@ impl Directory {
     }
 
     /// Returns the directory as a driver passes it on once it has recognised a copy.
-    pub(super) fn marked_as_copy(mut self) -> Self {
-        self.0.retain(|slot, _| ![Slot::Locks, Slot::Members].contains(slot));
-        self.0.entry(Slot::RegistersLog).and_modify(|log| *log = LogLoss::Possible.mark(log));
-        self
+    pub(super) fn marked_as_copy(self) -> Self {
+        Self(
+            self.0
+                .into_iter()
+                .filter_map(|(slot, content)| Some((slot, distrust_copy(slot, content)?)))
+                .collect(),
+        )
     }
 
     /// Creates a node that only decodes the slots.

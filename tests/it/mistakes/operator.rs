@@ -1,18 +1,16 @@
 //! The operator's mistakes, and the workers' load meanwhile.
 
 mod repair;
+mod voter_changes;
 
 use core::fmt;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use bruit_core::admin::{AdminOp, AdminRequest};
 use bruit_core::{Command, Node};
 use bruit_sim::{Index, Partition, Random};
 
-use super::hosts::{
-    CANDIDATES, CLUSTER, DISKLESS_WORKER, Directory, Hosts, List, MEMBERS, Setup, id, voters_of,
-};
+use super::hosts::{CANDIDATES, CLUSTER, DISKLESS_WORKER, Directory, Hosts, List, MEMBERS, Setup, id};
 use super::ledger::{LOCK, SharedLedger, violation};
 use crate::support::{Checked, millis, secs};
 
@@ -34,6 +32,7 @@ const WRONG_CLUSTER: &str = "order";
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Breach {
     DirectoryFromBeforeAChange,
+    BackupFromBeforeARecovery,
     OutdatedList,
 }
 
@@ -50,8 +49,16 @@ enum Mistake {
     WrongCluster,
 }
 
-/// A directory that is not in use, with the number of the roster changes before it was set aside.
-type Kept = (Directory, u32);
+/// Counts the events that make a directory outdated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Age {
+    voter_changes: u32,
+    /// A forced roster and a new cluster count too.
+    recoveries: u32,
+}
+
+/// A directory that is not in use, with the age of the cluster when it was set aside.
+type Kept = (Directory, Age);
 
 pub(super) struct Operator {
     hosts: Hosts,
@@ -64,8 +71,10 @@ pub(super) struct Operator {
     voters: List,
     /// The list with which hosts start.
     list: List,
-    changes: u32,
+    age: Age,
     backups: BTreeMap<u32, Vec<Kept>>,
+    /// The backup for the next restore, instead of a random one.
+    chosen_backup: Option<Kept>,
     unmounted: BTreeMap<u32, Kept>,
     origins: BTreeSet<u64>,
     /// The members that have been able to reach the voters ever since one of those has last started.
@@ -93,7 +102,8 @@ impl Operator {
             breach: None,
             list: voters.clone(),
             voters,
-            changes: 0,
+            age: Age::default(),
+            chosen_backup: None,
             backups: BTreeMap::new(),
             unmounted: BTreeMap::new(),
             origins: BTreeSet::new(),
@@ -114,6 +124,12 @@ impl Operator {
         for _ in 0..3 {
             if self.random.chance(300_000) {
                 self.change_voters()?;
+            } else if self.voters.len() == 3 && self.random.chance(100_000) {
+                self.change_voters_back()?;
+                self.settle()?;
+            }
+            if self.random.chance(300_000) {
+                self.restore_former_voters()?;
             }
             if self.voters.len() == 3 && self.random.chance(300_000) {
                 self.restart_twice()?;
@@ -239,7 +255,7 @@ impl Operator {
         for host in 0..CANDIDATES {
             let directory = self.hosts.directory(host);
             if directory.table_version(host).is_some() {
-                self.backups.entry(host).or_default().push((directory, self.changes));
+                self.backups.entry(host).or_default().push((directory, self.age));
             }
         }
     }
@@ -352,7 +368,7 @@ impl Operator {
     fn start(&mut self, host: u32, mistake: Mistake) -> Checked {
         self.log(format_args!("start of {host} with {mistake:?}"));
         let has_volume_returned = self.unmounted.contains_key(&host);
-        let own = self.unmounted.remove(&host).unwrap_or_else(|| (self.hosts.directory(host), self.changes));
+        let own = self.unmounted.remove(&host).unwrap_or_else(|| (self.hosts.directory(host), self.age));
         let mut setup = Setup { cluster: CLUSTER, ..self.hosts.setup(host) };
 
         setup.directory = match mistake {
@@ -360,7 +376,7 @@ impl Operator {
             Mistake::None => Some(self.take_back(own)),
             Mistake::Wipe => Some(Directory::default()),
             Mistake::Restore => Some(match self.backup_of(host) {
-                Some(backup) => self.take_back(backup).marked_as_copy(),
+                Some(backup) => self.restore(backup),
                 None => self.take_back(own),
             }),
             Mistake::Unmount | Mistake::NoDirectory => {
@@ -389,31 +405,45 @@ impl Operator {
         }
 
         self.hosts.start(host, setup, &self.list)?;
-        self.note_start(host);
+        self.note_start(host, mistake);
         Ok(())
     }
 
     fn backup_of(&mut self, host: u32) -> Option<Kept> {
+        if let Some(chosen) = self.chosen_backup.take() {
+            return Some(chosen);
+        }
+
         let backups = self.backups.get(&host)?.iter();
         let allowed: Vec<_> =
-            backups.filter(|(_, changes)| self.is_careless || *changes == self.changes).collect();
+            backups.filter(|(_, age)| self.is_careless || age.recoveries == self.age.recoveries).collect();
         (!allowed.is_empty()).then(|| allowed[self.random.position(allowed.len())].clone())
     }
 
-    fn take_back(&mut self, (directory, changes): Kept) -> Directory {
-        if changes != self.changes {
+    /// Returns a directory that the member takes for its own.
+    fn take_back(&mut self, (directory, age): Kept) -> Directory {
+        if age != self.age {
             self.breach.get_or_insert(Breach::DirectoryFromBeforeAChange);
         }
         directory
     }
 
+    fn restore(&mut self, (backup, age): Kept) -> Directory {
+        if age.recoveries != self.age.recoveries {
+            self.breach.get_or_insert(Breach::BackupFromBeforeARecovery);
+        }
+        backup.marked_as_copy()
+    }
+
     /// Records what the start of a member excuses.
-    fn note_start(&mut self, host: u32) {
+    fn note_start(&mut self, host: u32, mistake: Mistake) {
+        let relies_on_list = mistake == Mistake::Restore
+            || self.voters.contains(&host) && !self.hosts.directory(host).has_roster();
+        if relies_on_list && self.list != self.voters {
+            self.breach.get_or_insert(Breach::OutdatedList);
+        }
         if !self.voters.contains(&host) {
             return;
-        }
-        if self.list != self.voters && !self.hosts.directory(host).has_roster() {
-            self.breach.get_or_insert(Breach::OutdatedList);
         }
 
         let is_reachable = !self.is_partitioned && !self.has_moved_voter;
@@ -430,40 +460,5 @@ impl Operator {
         let own_copy =
             |node: &Node| node.registers().replicas().iter().find(|copy| copy.id == id(voter))?.version;
         self.hosts.directory(voter).table_version(voter).max(self.hosts.node(voter).and_then(own_copy))
-    }
-
-    /// Adds or removes a voter, sometimes while another member is isolated, which then keeps the former roster.
-    fn change_voters(&mut self) -> Checked {
-        let changed = u32::try_from(self.random.position(CANDIDATES as usize)).expect("a small number");
-        let next: List = self.voters.symmetric_difference(&[changed].into()).copied().collect();
-        if next.is_empty() {
-            return Ok(());
-        }
-
-        if self.random.chance(500_000) {
-            self.hosts.sim.partition(&Partition::Isolate { nodes: vec![Index(MEMBERS - 1)] })?;
-            self.is_partitioned = true;
-        }
-        self.log(format_args!("change of the voters to {next:?}"));
-        let op = if next.contains(&changed) { AdminOp::AddVoter } else { AdminOp::RemoveVoter };
-        let request = AdminRequest::new(op(id(changed))).within(PATIENCE);
-        self.hosts.command(CANDIDATES, Command::Administer(request))?;
-
-        let is_done = |this: &Self| {
-            let has_next = |voter: &u32| this.hosts.node(*voter).is_some_and(|node| voters_of(node) == next);
-            next.iter().all(|voter| has_next(voter) && this.table_version(*voter).is_some())
-        };
-        if !self.work_until(PATIENCE, is_done)? {
-            return self.fail(format!("the voters have not changed to {next:?}"));
-        }
-        self.work_for(secs(10))?;
-
-        if !self.is_careless {
-            self.list.clone_from(&next);
-        }
-        self.voters = next;
-        self.changes += 1;
-        self.count("changed the voters");
-        Ok(())
     }
 }

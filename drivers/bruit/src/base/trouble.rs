@@ -124,7 +124,7 @@ pub enum Trouble {
         /// The number of archived keys.
         keys: usize,
     },
-    /// The state directory is a copy, such as a restored backup. Its registers count towards a majority only once
+    /// The state directory is a copy, such as a restored backup. Its roster and its registers count only once
     /// the other voters have checked them, and its saved votes and remembered members were discarded.
     Copied {
         /// The directory.
@@ -280,7 +280,7 @@ impl fmt::Display for Trouble {
             }
             Self::Copied { dir } => write!(
                 f,
-                "{} is a copy or a restored backup, so this member relies on its seeds, and any registers in it \
+                "{} is a copy or a restored backup, so this member relies on its seeds, and its roster and registers \
                  count only once the other voters have checked them",
                 dir.display()
             ),

@@ -21,6 +21,7 @@ use crc::{CRC_32_ISCSI, Crc};
 
 use crate::base::path::anchored;
 use crate::disk::directory::{create_private_dir, try_lock};
+use copies::IdentityState;
 use file_system::{FileSystem, Os};
 use locks::{HeldLocks, NoteStatus};
 use register_repair::Repair;
@@ -39,6 +40,7 @@ mod register_files;
 mod register_repair;
 mod register_writer;
 mod rewrite;
+mod used_votes;
 mod wal;
 
 pub use archive::Archive;
@@ -243,6 +245,7 @@ pub struct StateDir {
     fs: Arc<dyn FileSystem>,
     locks: Mutex<HeldLocks>,
     note: NoteStatus,
+    identity: IdentityState,
 }
 
 impl StateDir {
@@ -275,6 +278,7 @@ impl StateDir {
             fs,
             locks: Mutex::new(HeldLocks::new(lock)),
             note: NoteStatus::default(),
+            identity: IdentityState::default(),
         })
     }
 

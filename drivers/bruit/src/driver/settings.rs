@@ -116,8 +116,9 @@ impl Settings {
         }
 
         let restored = state.as_mut().map(|state| state.take_over(&self.config.cluster, &self.name));
-        let Restored { slots, archive_report, damaged, mut write_error } =
+        let Restored { mut slots, archive_report, mut damaged, mut write_error } =
             restored.transpose()?.unwrap_or_default();
+        damaged.extend(state.as_ref().and_then(|state| state.discard_used_votes(&mut slots)));
         let has_disk = state.is_some() || simulated_slots.is_some();
         let slots = simulated_slots.unwrap_or(slots);
 

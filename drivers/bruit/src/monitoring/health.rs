@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bruit_core::election::Leadership;
 use bruit_core::election::{StartupWait, WaitReason};
-use bruit_core::quorum::{FirstRoster, NodeStatus};
+use bruit_core::quorum::{FirstRoster, NodeStatus, Roster};
 use bruit_core::requests::ShardRequest;
 use bruit_core::text::quoted;
 use bruit_core::{ElectionMode, Member, Node, NodeId, Phase, Readiness, Time};
@@ -66,8 +66,10 @@ pub fn of(node: &Node, now: Time, wall_nanos: u64, voter_names: &[String]) -> Ve
     let latest = node.live_members().max_by_key(|member| member.incarnation.epoch).map(|member| member.id);
     let clock = ignored_clock(wall_nanos).or_else(|| clock_ahead(node, latest?, wall_nanos));
 
-    // The readiness of an unconfirmed voter already gives the same reason.
-    let election = blocked_election(node, now).filter(|_| node.readiness(now) != Readiness::Unconfirmed);
+    // The readiness of an unconfirmed voter already gives the same reason, but names no stale member.
+    let is_repetition =
+        node.readiness(now) == Readiness::Unconfirmed && node.quorum().displaced_roster().is_none();
+    let election = blocked_election(node, now).filter(|_| !is_repetition);
 
     let warnings = [
         election.map(|text| HealthWarning::new(WarningId::ElectionBlocked, text)),
@@ -242,6 +244,13 @@ pub(crate) fn register_archive() -> HealthWarning {
     let text = "registers archived: the state directory has a replaced copy, which may contain writes that the \
                 cluster has lost; inspect it with `bruit archived`, and then move registers*.replaced-* elsewhere";
     HealthWarning::new(WarningId::RegisterArchive, text.to_owned())
+}
+
+/// The warning that this member cannot tell its state directory from a restored backup.
+pub(crate) fn unrecognised_copies() -> HealthWarning {
+    let text = "backups unrecognised: the file system of the state directory gives no birth times, so a restored copy \
+                would be trusted, and could lose writes; use ext4, XFS or Btrfs, or see docs/recovery.md#backup-and-restore";
+    HealthWarning::new(WarningId::CopiesUnrecognised, text.to_owned())
 }
 
 /// Returns the reason why a member is not ready, as a warning for the log. Other events already log the quorum,
@@ -525,13 +534,20 @@ pub fn unconfirmed_warning(node: &Node, now: Time) -> Option<String> {
     } else {
         format!("If this persists, {}", unconfirmed_remedy(node))
     };
-    is_blocked
-        .then(|| format!("roster unconfirmed: members that started without it do not vote yet. {remedy}"))
+    is_blocked.then(|| {
+        format!("roster unconfirmed: members that may have lost a later one do not vote yet. {remedy}")
+    })
 }
 
 /// Returns what an operator can do about an unconfirmed roster. A recovery can lose writes, so it comes last.
 #[must_use]
 pub fn unconfirmed_remedy(node: &Node) -> String {
+    if let Some((member, roster)) = node.quorum().displaced_roster()
+        && !node.quorum().matches_named_voters()
+    {
+        return displaced_remedy(node, member, roster);
+    }
+
     let list = if node.quorum().matches_named_voters() {
         String::new()
     } else {
@@ -543,6 +559,22 @@ pub fn unconfirmed_remedy(node: &Node) -> String {
     format!(
         "{list}check that all voters run and reach each other. Only if half or more of them are lost or wiped, and one \
          cannot return, stop the wiped ones, and run `bruit recover` with the names of the others"
+    )
+}
+
+/// Returns the remedy if `member` has supplied a roster that displaces the confirmed one, and that nobody can confirm.
+fn displaced_remedy(node: &Node, member: NodeId, confirmed: &Roster) -> String {
+    let member = node_label(node, member);
+    let supplied = voter_labels(node, |_| true).unwrap_or_default().join(", ");
+    let voters = confirmed.nodes.values().filter(|seat| seat.voter).map(|seat| harmless(&seat.name));
+    let mut voters: Vec<_> = voters.collect();
+    voters.sort();
+
+    format!(
+        "{member} is probably stale: its roster has the voters {supplied}, and may be from before their disks were lost. \
+         If they are the present voters, start and connect them. Otherwise stop {member} and the former voters, and run \
+         `bruit recover {}`",
+        voters.join(" ")
     )
 }
 

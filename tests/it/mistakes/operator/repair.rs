@@ -5,6 +5,7 @@ use bruit_core::admin::{AdminOp, AdminRequest};
 use bruit_core::quorum::RosterChange;
 use bruit_core::registers::{Recovery, RegisterState};
 use bruit_core::{Command, Node, Readiness, Write};
+use bruit_sim::Index;
 
 use super::{Mistake, Operator, PATIENCE, WORKERS};
 use crate::mistakes::hosts::{CANDIDATES, CLUSTER, MEMBERS, id, voters_of};
@@ -86,6 +87,8 @@ impl Operator {
 
         if self.needs_register_recovery() {
             self.recover_registers()
+        } else if let Some(stale) = self.named_stale_member() {
+            self.recover_without(stale)
         } else if self.hosts.nodes().any(names_the_list) {
             self.count("remedy: corrected the list");
             self.list.clone_from(&self.voters);
@@ -95,7 +98,7 @@ impl Operator {
         } else if let Some(author) = self.voters.iter().copied().find(is_unverified) {
             self.count("remedy: forced one of two unverified rosters");
             let roster = self.hosts.node(author).and_then(|node| node.quorum().roster().cloned());
-            self.changes += 1;
+            self.age.recoveries += 1;
             self.hosts.command(
                 author,
                 Command::ChangeRoster(RosterChange::Force(roster.expect("it is unverified"))),
@@ -103,6 +106,38 @@ impl Operator {
         } else {
             self.fail(format!("no service, and no remedy: {}", self.describe()))
         }
+    }
+
+    /// Returns the member that health blames for a roster that nobody can confirm.
+    fn named_stale_member(&self) -> Option<u32> {
+        let warnings = self
+            .hosts
+            .nodes()
+            .filter_map(|(host, node)| health::unconfirmed_warning(node, self.hosts.now_of(host)));
+        let warnings: Vec<String> = warnings.filter(|text| text.contains("bruit recover")).collect();
+        (0..MEMBERS).find(|host| {
+            warnings.iter().any(|text| text.contains(&format!("{} is probably stale", Index(*host))))
+        })
+    }
+
+    /// Stops the stale member and the former voters, and recovers with the present ones.
+    fn recover_without(&mut self, stale: u32) -> Checked {
+        self.count("remedy: recovered without a stale member");
+        let is_stopped = |host: &u32| !self.voters.contains(host) && (*host == stale || *host < CANDIDATES);
+        let stopped: Vec<u32> = (0..MEMBERS).filter(is_stopped).collect();
+        self.stop(&stopped)?;
+
+        for counter in self.ledger.get().counters.values_mut() {
+            counter.acknowledged = None;
+        }
+        self.age.recoveries += 1;
+
+        let sender = *self.voters.first().expect("there is a voter");
+        let survivors = self.voters.iter().copied().map(id).collect();
+        let request = AdminRequest::new(AdminOp::RecoverMajority(survivors)).within(PATIENCE);
+        self.hosts.command(sender, Command::Administer(request))?;
+        self.work_for(secs(60))?;
+        stopped.into_iter().try_for_each(|host| self.start(host, Mistake::None))
     }
 
     fn recover_registers(&mut self) -> Checked {
@@ -114,7 +149,7 @@ impl Operator {
         for counter in self.ledger.get().counters.values_mut() {
             counter.acknowledged = None;
         }
-        self.changes += 1;
+        self.age.recoveries += 1;
 
         let request = AdminRequest::new(AdminOp::RecoverRegisters(source)).within(PATIENCE);
         self.hosts.command(CANDIDATES, Command::Administer(request))?;
@@ -139,7 +174,7 @@ impl Operator {
         }
 
         // A founding is a change of the voters, so the backups of the forgotten cluster are now outdated.
-        self.changes += u32::from(core::mem::take(&mut self.ledger.get().is_forgotten));
+        self.age.recoveries += u32::from(core::mem::take(&mut self.ledger.get().is_forgotten));
 
         // KV writes are stored within a second.
         self.work_for(secs(2))

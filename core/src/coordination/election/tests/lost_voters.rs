@@ -1,8 +1,10 @@
 //! Voters that crash just before a change, lose their disks, or survive alone.
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{config, voters};
+use crate::api::admin::{AdminOp, AdminRequest};
 use crate::api::command::Command;
 use crate::api::config::{Config, ElectionMode};
 use crate::api::discovery::Discovery;
@@ -10,6 +12,7 @@ use crate::api::error::Rejected;
 use crate::api::event::Event;
 use crate::base::id::NodeId;
 use crate::membership::quorum::{RosterChange, Voters};
+use crate::node::copies::distrust_copy;
 use crate::node::readiness::Readiness;
 use crate::tests::lan::Lan;
 
@@ -62,6 +65,55 @@ impl Lan {
             self.start_with_seeds(*id, self.boot_from_disk(*id), &durable(), &[1, 2, 3, 4]);
         }
         self.run(25_000);
+    }
+
+    /// Starts members with a list of voters, and runs them until a copy's attendance has had its time.
+    fn restart_with_list(&mut self, ids: &[u64], list: &[u64]) {
+        let peers: Vec<u64> = self.nodes.keys().chain(ids).copied().collect();
+        for id in ids {
+            let seeds: Vec<u64> = peers.iter().copied().filter(|peer| peer != id).collect();
+            self.start_with_seeds(*id, self.boot_from_disk(*id), &durable(), &seeds);
+            let names = list.iter().map(|id| (NodeId(*id), format!("n{id}")));
+            self.command(*id, Command::NameVoters(Voters::with_ids(names)));
+        }
+        self.run(40_000);
+    }
+
+    /// Replaces a member's disk with its part of `backup`, which is recognised as a copy.
+    fn restore_copy(&mut self, id: u64, backup: &Self) {
+        let writes = backup.stored.iter().filter(|write| write.0 == id).cloned();
+        let copied = writes
+            .filter_map(|(id, slot, serial, bytes)| Some((id, slot, serial, distrust_copy(slot, bytes)?)));
+        self.stored.retain(|write| write.0 != id);
+        self.stored.extend(copied);
+    }
+
+    /// Lets the leader change the voters.
+    fn change_voters_to(&mut self, ids: &[u64]) {
+        for _ in 0..2 {
+            self.event(self.leader().0, Event::Command(Command::ChangeRoster(voters(ids.iter().copied()))));
+            self.run(7_000);
+        }
+    }
+
+    /// Returns the wiped voters 1 to 3, which have continued the first roster of member 5. Member 4 is off, and has a
+    /// later roster in which it has replaced voter 3.
+    fn changed_back() -> Self {
+        let mut lan = Self::new(0);
+        lan.confirms_all_writes = true;
+        lan.restart_with_list(&[1, 2, 3, 4, 5], &[1, 2, 3]);
+        lan.nodes.remove(&5);
+
+        lan.change_voters_to(&[1, 2, 3, 4]);
+        lan.change_voters_to(&[1, 2, 4]);
+        lan.run(10_000);
+        assert!(!lan.nodes[&4].quorum().votes(NodeId(3)));
+
+        lan.nodes.clear();
+        lan.stored.retain(|(id, ..)| *id > 3);
+        lan.restart_with_list(&[5, 1, 2, 3], &[1, 2, 3]);
+        assert_eq!(lan.leaders().len(), 1);
+        lan
     }
 
     fn readiness_of(&self, id: u64) -> Readiness {
@@ -298,4 +350,103 @@ fn unconfirmed_roster_without_a_holder_yields_to_another_origin() {
     lan.command(4, forced([4]));
     lan.run(5_000);
     assert!(lan.nodes[&2].quorum().votes(NodeId(4)));
+}
+
+// Rule E33.
+#[test]
+fn lost_roster_does_not_lead_beside_an_attended_one() {
+    let mut lan = Lan::changed_back();
+    lan.side.extend([(1, 1), (4, 1)]);
+
+    // A restart must not confirm the lost roster either.
+    for restarted in [4, 1] {
+        lan.restart_with_list(&[restarted], &[1, 2, 3]);
+        assert_eq!((lan.leaders().len(), lan.readiness_of(1)), (1, Readiness::Unconfirmed));
+    }
+}
+
+// Rule E33.
+#[test]
+fn recovery_ends_the_stop_that_a_lost_roster_causes() {
+    let mut lan = Lan::changed_back();
+    lan.restart_with_list(&[4], &[1, 2, 3]);
+    assert_eq!(lan.leaders(), []);
+    assert_eq!(lan.nodes[&1].quorum().displaced_roster().map(|(by, _)| by), Some(NodeId(4)));
+
+    lan.nodes.remove(&4);
+    let recovery = AdminRequest::new(AdminOp::RecoverMajority([1, 2, 3].map(NodeId).into()));
+    lan.command(1, Command::Administer(recovery.within(Duration::from_secs(60))));
+    lan.run(60_000);
+
+    lan.restart_with_list(&[4], &[1, 2, 3]);
+    assert_eq!(lan.leaders().len(), 1);
+    assert!(lan.nodes[&4].quorum().votes(NodeId(3)));
+}
+
+// Rule E33.
+#[test]
+fn restored_former_sole_voter_leads_only_if_its_list_names_it_alone() {
+    for (list, leaders) in [(&[1, 2, 3][..], 0), (&[1], 1)] {
+        let mut backup = Lan::new(0);
+        backup.confirms_all_writes = true;
+        backup.restart_with_list(&[1], &[1]);
+        assert_eq!(backup.leaders().len(), 1);
+
+        let mut lan = Lan::new(0);
+        lan.confirms_all_writes = true;
+        lan.restore_copy(1, &backup);
+
+        // A restart must not confirm the copy either.
+        for _ in 0..2 {
+            lan.restart_with_list(&[1], list);
+            assert_eq!(lan.leaders().len(), leaders, "list {list:?}");
+        }
+    }
+}
+
+// Rule E33.
+#[test]
+fn copies_never_confirm_each_other_but_supply_their_roster() {
+    let backup = Lan::grown(|_| {});
+    let mut lan = Lan::new(0);
+    lan.confirms_all_writes = true;
+    lan.restore_copy(1, &backup);
+    lan.restore_copy(2, &backup);
+
+    lan.restart_with_list(&[1, 2], &[1, 2, 3]);
+    assert_eq!((lan.leaders().len(), lan.readiness_of(1)), (0, Readiness::Unconfirmed));
+
+    lan.restart_with_list(&[3], &[1, 2, 3]);
+    assert_eq!(lan.leaders().len(), 1);
+    assert_eq!(lan.nodes[&3].quorum().generation(), backup.nodes[&3].quorum().generation());
+}
+
+// Rule E33.
+#[test]
+fn confirmed_copy_is_trusted_after_a_restart() {
+    let mut lan = Lan::grown(|_| {});
+    let mut backup = Lan::new(0);
+    backup.stored.clone_from(&lan.stored);
+    lan.restore_copy(1, &backup);
+    lan.restart_durably(&[1]);
+
+    lan.nodes.clear();
+    lan.restart_durably(&[1, 2]);
+    assert_eq!(lan.leaders().len(), 1);
+}
+
+// Rule E33.
+#[test]
+fn majority_of_copies_can_be_recovered() {
+    let backup = Lan::grown(|_| {});
+    let mut lan = Lan::new(0);
+    lan.confirms_all_writes = true;
+    lan.restore_copy(1, &backup);
+    lan.restore_copy(2, &backup);
+    lan.restart_durably(&[1, 2]);
+
+    let recovery = AdminRequest::new(AdminOp::RecoverMajority([1, 2].map(NodeId).into()));
+    lan.command(1, Command::Administer(recovery.within(Duration::from_secs(60))));
+    lan.run(60_000);
+    assert_eq!(lan.leaders().len(), 1);
 }

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::panic::RefUnwindSafe;
 use std::path::Path;
+use std::time::Duration;
 use std::{fmt, fs};
 
 use crate::disk::directory::{DirLock, flush_dir, private_file};
@@ -18,8 +19,8 @@ pub(super) trait FileSystem: fmt::Debug + Send + Sync + RefUnwindSafe {
     /// Opens a file for reading. It stays readable after its name is removed.
     fn hold(&self, path: &Path) -> io::Result<Box<dyn HeldFile>>;
 
-    /// Returns what distinguishes a file from its copies, also after a rename or a reboot.
-    fn identity(&self, path: &Path) -> Option<String>;
+    /// Returns `None` if the file does not exist, or the file system has no birth times.
+    fn status(&self, path: &Path) -> Option<FileStatus>;
 
     /// Returns the names of a directory's files.
     fn list(&self, dir: &Path) -> io::Result<Vec<OsString>>;
@@ -40,6 +41,14 @@ pub(super) trait FileSystem: fmt::Debug + Send + Sync + RefUnwindSafe {
 
     /// Replaces the content of a lock file, without an fsync.
     fn write_note(&self, lock: &DirLock, note: &str) -> io::Result<()>;
+}
+
+/// What distinguishes a file from its copies, also after a rename or a reboot. The times are since 1970.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FileStatus {
+    pub(super) inode: u64,
+    pub(super) born: Duration,
+    pub(super) modified: Duration,
 }
 
 /// A file that is open for writing.
@@ -75,17 +84,38 @@ impl FileSystem for Os {
         Ok(Box::new(fs::File::open(path)?))
     }
 
-    /// Inode numbers are reused, so the birth time is needed too. The device number can change at a reboot.
-    #[cfg(unix)]
-    fn identity(&self, path: &Path) -> Option<String> {
+    /// The standard library calls `statx` only with glibc, and has no birth times with musl.
+    #[cfg(target_os = "linux")]
+    fn status(&self, path: &Path) -> Option<FileStatus> {
+        use rustix::fs::{AtFlags, CWD, StatxFlags, StatxTimestamp, statx};
+
+        let wanted = StatxFlags::INO | StatxFlags::BTIME | StatxFlags::MTIME;
+        let status = statx(CWD, path, AtFlags::empty(), wanted).ok()?;
+        let time = |time: StatxTimestamp| Duration::new(time.tv_sec.try_into().unwrap_or(0), time.tv_nsec);
+
+        // Some file systems claim a birth time that is always zero.
+        let has_birth =
+            StatxFlags::from_bits_retain(status.stx_mask).contains(wanted) && status.stx_btime.tv_sec > 0;
+        has_birth.then(|| FileStatus {
+            inode: status.stx_ino,
+            born: time(status.stx_btime),
+            modified: time(status.stx_mtime),
+        })
+    }
+
+    #[cfg(all(unix, not(target_os = "linux")))]
+    fn status(&self, path: &Path) -> Option<FileStatus> {
         let metadata = fs::metadata(path).ok()?;
-        let birth = metadata.created().ok()?.duration_since(std::time::UNIX_EPOCH).ok()?;
-        Some(format!("{} {}\n", std::os::unix::fs::MetadataExt::ino(&metadata), birth.as_nanos()))
+        Some(FileStatus {
+            inode: std::os::unix::fs::MetadataExt::ino(&metadata),
+            born: metadata.created().ok()?.duration_since(std::time::UNIX_EPOCH).ok()?,
+            modified: metadata.modified().ok()?.duration_since(std::time::UNIX_EPOCH).unwrap_or_default(),
+        })
     }
 
     /// The standard library has no file ids for Windows.
     #[cfg(not(unix))]
-    fn identity(&self, _: &Path) -> Option<String> {
+    fn status(&self, _: &Path) -> Option<FileStatus> {
         None
     }
 

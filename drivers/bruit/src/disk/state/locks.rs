@@ -120,9 +120,14 @@ impl StateDir {
 
     /// Releases the directory of a node that has handled its last event.
     ///
-    /// Only a voter that resumes a saved state uses the time of the stop, so other members write nothing. That voter
+    /// Only a voter that resumes a saved state uses the time of the stop, so other members note none. That voter
     /// also restores a withdrawn note, because its leave has already had the same effect on its locks.
     pub(crate) fn close(self) {
+        // A failure leaves the former identity, which is valid too.
+        if self.held_locks().protect(&self.path) {
+            let _ = self.renew_outdated_identity();
+        }
+
         let held = self.held_locks();
         let boot = self.note.boot.load(Ordering::Relaxed);
         if boot == 0 || boot != self.note.saved_boot.load(Ordering::Relaxed) {

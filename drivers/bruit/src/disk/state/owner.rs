@@ -92,9 +92,9 @@ impl StateDir {
                 self.write_later(*slot, content);
                 restored.write_error.get_or_insert(error);
             }
-        } else {
+        } else if !is_copy || self.store_distrust(&restored.slots).is_ok() {
             // The former file keeps its meaning, and the write of the epoch reports a failing disk.
-            let _ = self.renew_identity(is_copy);
+            let _ = self.renew_identity();
         }
 
         damaged.extend(self.register_repair.reports(self));

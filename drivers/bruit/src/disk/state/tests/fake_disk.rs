@@ -9,7 +9,7 @@ use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::disk::directory::DirLock;
-use crate::disk::state::file_system::{FileSystem, HeldFile, OpenFile};
+use crate::disk::state::file_system::{FileStatus, FileSystem, HeldFile, OpenFile};
 
 /// The unit that is written atomically. It is small, so that small records tear too.
 pub(super) const SECTOR_BYTES: usize = 64;
@@ -168,7 +168,7 @@ impl FileSystem for FakeDisk {
         Ok(Box::new(FakeFile { disk: self.clone(), inode: self.state().inode(path)? }))
     }
 
-    fn identity(&self, _: &Path) -> Option<String> {
+    fn status(&self, _: &Path) -> Option<FileStatus> {
         None
     }
 
