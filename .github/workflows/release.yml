@@ -70,6 +70,7 @@ jobs:
         run: sudo apt-get update && sudo apt-get install --yes musl-tools
       - run: .ci/release "$TARGET"
       - run: .ci/release quick-start target/dist/*.tar.gz
+      - run: .ci/release restore target/dist/*.tar.gz
       - uses: actions/upload-artifact@v7
         with:
           name: archive-${{ matrix.target }}
