@@ -4,6 +4,7 @@
 //!
 //! The requests and responses in `docs/control-protocol.md` are stable.
 
+pub(crate) mod cluster;
 pub(crate) mod election;
 pub(crate) mod event;
 pub(crate) mod health;

@@ -13,8 +13,8 @@ use super::values::{key, version};
 pub(crate) struct FenceArgs {
     /// Fail if a later holder of the lock has used the registers, and stop earlier holders from using them.
     ///
-    /// This is the default under `bruit lock`, which sets `BRUIT_LOCK` and `BRUIT_TOKEN`, for requests to the
-    /// agent that granted the lock. --fenced=false opts out. A fenced read that is refused exits with 6.
+    /// This is the default under `bruit lock`, which sets `BRUIT_LOCK` and `BRUIT_TOKEN`, for requests to any
+    /// agent of the lock's cluster. --fenced=false opts out. A fenced read that is refused exits with 6.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, ignore_case = true, default_missing_value = "true")]
     pub(crate) fenced: Option<bool>,
 }

@@ -52,7 +52,7 @@ use crate::base::label::harmless;
 use crate::base::output::{flush_output, print};
 use crate::base::paths;
 use crate::cli::{EXIT_LOCK_REFUSED, LockArgs};
-use crate::client::registers::{AGENT_VARIABLE, agent_address};
+use crate::client::registers::cluster_variable;
 use crate::protocol::locks::LockRequest;
 pub(crate) use dispatch::run_internal;
 use session::Session;
@@ -133,7 +133,7 @@ fn run(args: &LockArgs, queueing: Queueing, control: Option<PathBuf>, json: bool
     let variables =
         [("BRUIT_LOCK", &*args.name), ("BRUIT_TOKEN", token), (LOCK_TOKENS_VARIABLE, tokens.trim())];
     let variables = variables.into_iter().map(|(name, value)| (name.to_owned(), value.into()));
-    let variables = variables.chain([(AGENT_VARIABLE.to_owned(), agent_address(&session.stream))]);
+    let variables = variables.chain([cluster_variable(session.grant())]);
     let control = control.map(paths::socket_for_job);
     let variables = variables.chain(control.map(|path| ("BRUIT_CONTROL".to_owned(), path.into()))).collect();
     let job = Job { command: args.command.clone(), variables };

@@ -26,7 +26,7 @@ use crate::client::writes::{expected_version, payload};
 use crate::protocol::maps::WriteView;
 use crate::protocol::registers::{FenceView, RecoverySource, RegisterView};
 use crate::protocol::{Reply, Request};
-pub(super) use fence::{AGENT_VARIABLE, agent_address, job_fence};
+pub(super) use fence::{cluster_variable, job_fence};
 pub(super) use session::{EXIT_UNAVAILABLE, Session};
 
 /// Sends a register request to the agent.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::duration::{format_ms, millis};
 use crate::base::label::harmless;
+use crate::protocol::cluster::{ClusterView, Origin};
 use crate::protocol::election::LeaderView;
 use crate::protocol::health::HealthView;
 use crate::protocol::probation::state_of;
@@ -20,6 +21,8 @@ pub(crate) struct InfoView {
     pub(crate) name: String,
     id: String,
     cluster: String,
+    #[serde(default)]
+    origin: Origin,
     /// The agent's version, which may differ from the client's.
     version: String,
     /// The advertised address.
@@ -62,6 +65,7 @@ impl InfoView {
             name: me.as_ref().map(|me| me.name.clone().into_owned()).unwrap_or_default(),
             id: node.id().to_string(),
             cluster: node.config().cluster.clone(),
+            origin: Origin::of(node),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             addr: node.addr(),
             zone: me.as_ref().map(|me| me.zone.clone().into_owned()).unwrap_or_default(),
@@ -76,6 +80,10 @@ impl InfoView {
             yielding: yielding.map(str::to_owned).collect(),
             uncontested_ms: BTreeMap::new(),
         }
+    }
+
+    pub(crate) fn into_cluster(self) -> ClusterView {
+        ClusterView { name: self.cluster, origin: self.origin }
     }
 
     pub(crate) fn text(&self) -> String {

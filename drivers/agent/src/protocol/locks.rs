@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::base::duration::format_ms;
 use crate::base::label::{harmless, label};
 use crate::base::table::table;
+use crate::protocol::cluster::ClusterView;
 
 /// A request for a lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +54,8 @@ pub(crate) struct LockedView {
     pub(crate) user: u64,
     /// The time from the loss of the lock until the job must be killed.
     pub(crate) ends_ms: u64,
+    /// The cluster in which the token is valid, if the agent reports it.
+    pub(crate) cluster: Option<ClusterView>,
 }
 
 /// One holder of a lock, or a member that waits for it.

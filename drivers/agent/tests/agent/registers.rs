@@ -83,29 +83,71 @@ fn a_fenced_read_stops_the_previous_lock_holder_from_writing() {
     assert_outcome(&register(&agent, "put k v --fenced"), 3, "BRUIT_LOCK");
 }
 
-#[test]
-fn job_is_fenced_by_default_at_the_agent_that_granted_its_lock() {
-    let (_dir, agent) = dev_agent();
-    let (_other_dir, other) = dev_agent();
-    let variables = ["job", "--", "printenv", "BRUIT_TOKEN", "BRUIT_LOCK_AGENT"];
-    let variables = String::from_utf8(lock(&agent, &variables).stdout).expect("UTF-8");
-    let (token, granter) = variables.trim().split_once('\n').expect("two lines");
-    let as_former_holder = |agent: &Agent, args: &str| {
+/// Runs a job under a lock, and returns a function that sends a register command with that job's variables.
+fn former_holder(granter: &Agent) -> impl Fn(&Agent, &str) -> Output + use<> {
+    let printed = String::from_utf8(lock(granter, &["job", "--", "env"]).stdout).expect("UTF-8");
+    assert!(printed.contains("BRUIT_TOKEN="), "{printed}");
+
+    move |agent, args| {
+        let variables = printed.lines().filter_map(|line| line.split_once('='));
         let mut command = bruit();
         command.arg("register").args(args.split(' ')).arg("--control").arg(&agent.control);
-        command.envs([("BRUIT_LOCK", "job"), ("BRUIT_TOKEN", token), ("BRUIT_LOCK_AGENT", granter)]);
+        command.envs(variables.filter(|(name, _)| name.contains("BRUIT_")));
         command.output().expect("the process runs")
-    };
+    }
+}
+
+/// Starts the sole voter of a new cluster with this test's name.
+fn sole_voter(dir: &Path, name: &str) -> Agent {
+    let settings = "[election]\nlease = '600ms'\npatience = '75ms'\n";
+    Agent::start_with(dir, name, &[], &["--voters", name], settings)
+}
+
+#[test]
+fn job_is_fenced_by_default_at_every_agent_of_its_cluster() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let granter = sole_voter(dir.path(), "a");
+    let worker = Agent::start_with(dir.path(), "b", &[&granter.addr], &["--voters", "a"], "");
+    let as_former_holder = former_holder(&granter);
 
     let write = ["job", "--", env!("CARGO_BIN_EXE_bruit"), "register", "put", "k", "new"];
-    assert_outcome(&lock(&agent, &write), 0, "written");
+    assert_outcome(&lock(&granter, &write), 0, "written");
 
-    assert_outcome(&as_former_holder(&agent, "put k late"), 1, "fenced");
-    for read in ["get k", "list", "export"] {
-        assert_outcome(&as_former_holder(&agent, read), 6, "fenced");
+    for agent in [&granter, &worker] {
+        assert_outcome(&as_former_holder(agent, "put k late"), 1, "fenced");
+        for read in ["get k", "list", "export"] {
+            assert_outcome(&as_former_holder(agent, read), 6, "fenced");
+        }
+        assert_outcome(&as_former_holder(agent, "get k --fenced=false"), 0, "new");
     }
-    assert_outcome(&as_former_holder(&agent, "get k --fenced=false"), 0, "new");
+}
+
+#[test]
+fn job_is_not_fenced_in_a_cluster_of_another_name_behind_the_same_socket() {
+    let (dir, granter) = dev_agent();
+    let as_former_holder = former_holder(&granter);
+    drop(granter);
+
+    let other = Agent::start_with_args(dir.path(), "a", &[], &["--dev"]);
+    let write = ["job", "--", env!("CARGO_BIN_EXE_bruit"), "register", "put", "k", "new"];
+    assert_outcome(&lock(&other, &write), 0, "written");
     assert_outcome(&as_former_holder(&other, "put k elsewhere"), 0, "written");
+}
+
+#[test]
+fn job_is_refused_by_another_cluster_of_the_same_name() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [granter, namesake] = ["a", "b"].map(|name| sole_voter(dir.path(), name));
+    let as_former_holder = former_holder(&granter);
+    wait_until("the registers serve", || register(&namesake, "put k new").status.success().then_some(()));
+
+    for request in ["put k late", "get k"] {
+        assert_outcome(&as_former_holder(&namesake, request), 6, "--fenced=false");
+    }
+    assert_outcome(&as_former_holder(&namesake, "get k --fenced=false"), 0, "new");
+
+    let without_roster = Agent::start_with(dir.path(), "c", &[], &[], "[registers]\ntimeout = '50ms'\n");
+    assert_outcome(&as_former_holder(&without_roster, "put k late"), 4, "no verified roster");
 }
 
 #[test]

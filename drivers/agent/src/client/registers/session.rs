@@ -7,14 +7,16 @@ use std::time::Duration;
 use crate::base::failure::Failure;
 use crate::client::connection::{Agent, CodedResponse, EXIT_OUTCOME_UNKNOWN, RESPONSE_TIMEOUT, connect};
 use crate::client::kv::unexpected_reply;
+use crate::protocol::info::InfoView;
 use crate::protocol::refusal::Code;
 use crate::protocol::registers::FenceView;
 use crate::protocol::{Reply, Request};
 
 /// The exit code of a request that has timed out, and never takes effect.
 pub(crate) const EXIT_UNAVAILABLE: u8 = 4;
-/// The exit code of a fenced read that was refused. It differs from that of a missing register.
-const EXIT_READ_REFUSED: u8 = 6;
+/// The exit code of a fenced read that was refused, and of any request whose lock belongs to another cluster of
+/// the same name. It differs from that of a missing register.
+pub(super) const EXIT_FENCE_REFUSED: u8 = 6;
 
 /// The additional time for a request that transfers the whole table. 4 MiB take this long at 56 kbit/s.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(600);
@@ -36,6 +38,15 @@ impl Session {
             return Err(unexpected_reply());
         };
         Ok(Self { stream, request_timeout: Duration::from_millis(timeout_ms) })
+    }
+
+    pub(super) const fn request_timeout(&self) -> Duration {
+        self.request_timeout
+    }
+
+    pub(crate) fn info(&self) -> Result<InfoView, Failure> {
+        let Reply::Info(info) = self.request(&Request::Info {})? else { return Err(unexpected_reply()) };
+        Ok(*info)
     }
 
     pub(crate) fn request(&self, request: &Request) -> Result<Reply, Failure> {
@@ -73,7 +84,7 @@ impl Session {
             Ok(CodedResponse { ok: None, code, refused, .. })
                 if code != Code::NotFound && is_fenced_read(request) =>
             {
-                Err(Failure::Exit(EXIT_READ_REFUSED, refused))
+                Err(Failure::Exit(EXIT_FENCE_REFUSED, refused))
             }
             Ok(response) => response.into_reply(),
             Err(failure) if is_read(request) => Err(failure),
@@ -101,6 +112,7 @@ const fn is_read(request: &Request) -> bool {
             | Request::RegisterList { .. }
             | Request::RegisterStatus {}
             | Request::RegisterQuota {}
+            | Request::Info {}
     )
 }
 

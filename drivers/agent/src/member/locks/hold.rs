@@ -16,6 +16,7 @@ use super::{CountedGrant, Locks, Task, lock_mutex};
 use crate::base::duration::{format_ms, millis};
 use crate::base::label::harmless;
 use crate::member::log_line::Line;
+use crate::protocol::cluster::ClusterView;
 use crate::protocol::locks::LockedView;
 use crate::protocol::{Reply, Response};
 
@@ -68,7 +69,8 @@ impl<'a> Grant<'a> {
     pub(super) fn view(&self) -> LockedView {
         let lock = self.lock.name().to_owned();
         let token = self.token.to_string();
-        LockedView { lock, token, user: self.id, ends_ms: millis(self.kill_delay()) }
+        let cluster = Some(self.locks.bruit.read(ClusterView::of));
+        LockedView { lock, token, user: self.id, ends_ms: millis(self.kill_delay()), cluster }
     }
 
     /// Returns the grace period: the time from the loss of the lock until another member may acquire it. All

@@ -38,10 +38,7 @@ pub(super) fn run(schedule: &Schedule, args: &ScheduleArgs, control: Option<Path
 }
 
 fn read_info(control: Option<PathBuf>) -> Result<InfoView, Failure> {
-    let Reply::Info(info) = Session::open(control)?.request(&Request::Info {})? else {
-        return Err(unexpected_reply());
-    };
-    Ok(*info)
+    Session::open(control)?.info()
 }
 
 /// How far the holder has come. It sends each step to `bruit schedule` as one byte, through its standard
