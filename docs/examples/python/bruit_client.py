@@ -314,7 +314,7 @@ class Agent:
         self._call("kv_write", writes=[write])
 
     def delete(self, key: str) -> None:
-        self._call("kv_write", writes=[{"key": key}])
+        self._call("kv_write", writes=[{"key": key, "value": None}])
 
     def watch(self, prefix: str) -> AbstractContextManager[Iterator[dict[str, bytes]]]:
         """Subscribes to the keys with this prefix: their current values, and then those after each change."""

@@ -15,7 +15,7 @@ use crate::base::failure::Failure;
 use crate::base::input;
 use crate::base::label::{abridged, quoted};
 use crate::client::quota::{Quota, Target};
-use crate::protocol::maps::WriteView;
+use crate::protocol::maps::{NewValue, WriteView};
 
 /// The maximum length of a line. The largest entry fits even if JSON escapes every byte.
 const LINE_BYTES_MAX: u64 = 1 << 20;
@@ -152,7 +152,8 @@ impl Backup {
         if life_ms == Some(0) {
             self.expired.get_or_insert(number);
         }
-        self.insert(WriteView { key, value: Some(value), ttl_ms: life_ms, expect: None, if_changed: false })
+        let value = NewValue::Bytes(value);
+        self.insert(WriteView { key, value, ttl_ms: life_ms, expect: None, if_changed: false })
     }
 
     fn insert(&mut self, write: WriteView) -> Result<(), String> {
@@ -258,7 +259,7 @@ mod tests {
         let value = Some(Bytes::of(b"\xff\n"));
         let view = KvView { key: "k".into(), value: value.clone(), version: "1.2".into(), life_ms: Some(5) };
         let backup = read(&serde_json::to_string(&view).expect("plain data")).expect("valid");
-        assert_eq!((&backup.writes["k"].value, backup.writes["k"].ttl_ms), (&value, Some(5)));
+        assert_eq!((backup.writes["k"].value.bytes(), backup.writes["k"].ttl_ms), (value.as_ref(), Some(5)));
         assert_eq!(backup.warnings().count(), 0);
     }
 
@@ -269,7 +270,7 @@ mod tests {
         let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for bytes in [text.as_bytes(), &utf16] {
             let values = read_from(bytes).expect("valid").writes.into_values().map(|write| write.value);
-            assert_eq!(values.collect::<Vec<_>>(), vec![Some(Bytes::of(b"on")); 3]);
+            assert_eq!(values.collect::<Vec<_>>(), vec![NewValue::Bytes(Bytes::of(b"on")); 3]);
         }
     }
 
@@ -302,7 +303,7 @@ mod tests {
         let write = |len| WriteView {
             if_changed: false,
             key: "k".into(),
-            value: Some(Bytes::of(&vec![b'x'; len])),
+            value: NewValue::Bytes(Bytes::of(&vec![b'x'; len])),
             ttl_ms: None,
             expect: None,
         };

@@ -24,7 +24,7 @@ impl Target {
     }
 
     pub(super) fn write_bytes(self, write: &WriteView) -> usize {
-        self.entry_bytes(&write.key, write.value.as_ref())
+        self.entry_bytes(&write.key, write.value.bytes())
     }
 
     pub(super) const fn setting(self) -> &'static str {

@@ -177,8 +177,10 @@ fn import(
     let mut written = 0;
     let mut kept = 0;
     for batch in phases.iter().flat_map(|phase| batches(phase)) {
-        let entries =
-            batch.iter().filter_map(|write| Some((write.key.clone(), write.value.clone()?))).collect();
+        let entries = batch
+            .iter()
+            .filter_map(|write| Some((write.key.clone(), write.value.bytes()?.clone())))
+            .collect();
         let reply = session.request(&Request::RegisterImport { entries, if_absent, fence: fence.cloned() });
         let reply = reply.map_err(|failure| partial_failure(&failure, written, "written"))?;
 
@@ -194,7 +196,7 @@ fn import(
 /// Divides the writes into batches that each fit a request, and finish within one timeout.
 fn batches(writes: &[WriteView]) -> impl Iterator<Item = &[WriteView]> {
     let bytes = |write: &WriteView| {
-        write.key.len() + write.value.as_ref().and_then(Bytes::to_vec).map_or(0, |value| value.len())
+        write.key.len() + write.value.bytes().and_then(Bytes::to_vec).map_or(0, |value| value.len())
     };
     let mut rest = writes;
 
@@ -242,7 +244,7 @@ fn read_backup(file: &Path, expect: Option<&str>) -> Result<Vec<WriteView>, Fail
             return Err(invalid("registers do not expire; remove life_ms"));
         }
 
-        let value = write.value.as_ref().and_then(Bytes::to_vec).unwrap_or_default();
+        let value = write.value.bytes().and_then(Bytes::to_vec).unwrap_or_default();
         RegisterRequest::put(&write.key, value)
             .validate()
             .map_err(|rejected| invalid(&rejected.to_string()))?;

@@ -9,7 +9,7 @@ use crate::base::duration::millis;
 use crate::base::failure::Failure;
 use crate::cli::PutArgs;
 use crate::client::follow;
-use crate::protocol::maps::WriteView;
+use crate::protocol::maps::{NewValue, WriteView};
 
 /// Returns the bytes to send or write. Warns if they are empty, which often means an unset variable in a
 /// script.
@@ -30,12 +30,12 @@ pub(crate) fn expected_version(if_version: Option<Version>, if_absent: bool) -> 
 pub(crate) fn put_write(put: &PutArgs) -> Result<WriteView, Failure> {
     let PutArgs { key, value, ttl, if_version, if_absent, if_changed } = put;
     let expect = expected_version(*if_version, *if_absent);
-    let value = Some(Bytes::of(&payload("value", value)?));
+    let value = NewValue::Bytes(Bytes::of(&payload("value", value)?));
     Ok(WriteView { key: key.clone(), value, ttl_ms: ttl.map(millis), expect, if_changed: *if_changed })
 }
 
 /// The write that deletes a key.
 pub(crate) fn delete_write(key: &str, if_version: Option<Version>) -> WriteView {
     let expect = if_version.map(|version| version.to_string());
-    WriteView { key: key.to_owned(), value: None, ttl_ms: None, expect, if_changed: false }
+    WriteView { key: key.to_owned(), value: NewValue::Null, ttl_ms: None, expect, if_changed: false }
 }

@@ -17,7 +17,7 @@ use crate::protocol::refusal::{Code, Refusal};
 impl RequestHandler {
     pub(crate) fn write(&self, write: WriteView) -> Result<Reply, Refusal> {
         let key = write.key.clone();
-        let is_delete = write.value.is_none();
+        let is_delete = write.value.bytes().is_none();
         if is_delete {
             self.bruit.read(|node| require_local_value(node, &key))?;
         }

@@ -80,13 +80,43 @@ pub(crate) struct LiveMemberView {
     pub(crate) values: BTreeMap<String, Bytes>,
 }
 
+/// The field `value` of a write.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Option<Bytes>", into = "Option<Bytes>")]
+pub(crate) enum NewValue {
+    Bytes(Bytes),
+    /// The key is deleted.
+    Null,
+    /// The client may have meant a delete, or only a check.
+    #[default]
+    Omitted,
+}
+
+impl NewValue {
+    pub(crate) const fn bytes(&self) -> Option<&Bytes> {
+        if let Self::Bytes(bytes) = self { Some(bytes) } else { None }
+    }
+}
+
+impl From<Option<Bytes>> for NewValue {
+    fn from(value: Option<Bytes>) -> Self {
+        value.map_or(Self::Null, Self::Bytes)
+    }
+}
+
+impl From<NewValue> for Option<Bytes> {
+    fn from(value: NewValue) -> Self {
+        if let NewValue::Bytes(bytes) = value { Some(bytes) } else { None }
+    }
+}
+
 /// A client's request to write one key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WriteView {
     pub(crate) key: String,
-    /// `None` deletes the key.
-    pub(crate) value: Option<Bytes>,
+    #[serde(default)]
+    pub(crate) value: NewValue,
     pub(crate) ttl_ms: Option<u64>,
     /// The version that the key must have; empty if it must have no value.
     pub(crate) expect: Option<String>,
@@ -96,10 +126,21 @@ pub(crate) struct WriteView {
 }
 
 impl WriteView {
+    /// Refuses a write that would delete its key only because the field `value` is missing.
+    pub(crate) fn require_value(&self) -> Result<(), Refusal> {
+        if self.value != NewValue::Omitted {
+            return Ok(());
+        }
+        Err(Refusal::invalid(format!(
+            r#"missing value for {}: send "value":null to delete the key, or send its value again to keep it"#,
+            quoted(&self.key)
+        )))
+    }
+
     pub(crate) fn write(self) -> Result<Write, Refusal> {
         // Refuse a TTL without a value. The client probably intends to renew the key, but the write would
         // delete it.
-        if self.value.is_none() && self.ttl_ms.is_some() {
+        if self.value.bytes().is_none() && self.ttl_ms.is_some() {
             return Err(Refusal::invalid(format!(
                 "ttl_ms without a value for {}: send the value again to renew the key, or omit ttl_ms to \
                  delete it",
@@ -107,7 +148,12 @@ impl WriteView {
             )));
         }
 
-        let value = self.value.map(|value| value.to_vec().ok_or("the value is not hexadecimal"));
+        // Other stores treat a condition without a value as a check.
+        if self.expect.is_some() {
+            self.require_value()?;
+        }
+
+        let value = self.value.bytes().map(|value| value.to_vec().ok_or("the value is not hexadecimal"));
         let expect = parse_expect(self.expect.as_deref())?;
 
         let mut write = Write::delete(self.key).expect(expect);

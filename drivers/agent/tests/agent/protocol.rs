@@ -109,7 +109,7 @@ fn refusals_have_error_codes_with_or_without_a_greeting() {
         (LOCK, "no_voters"),
         ("{", "invalid_request"),
         (r#"{"do":"kv_write","writes":[{"key":"k","value":{"hex":"z"}}]}"#, "invalid_request"),
-        (r#"{"do":"kv_write","writes":[{"key":"k","expect":"1.1"}]}"#, "conflict"),
+        (r#"{"do":"kv_write","writes":[{"key":"k","value":null,"expect":"1.1"}]}"#, "conflict"),
         (&long_topic.to_string(), "too_large"),
         (r#"{"do":"roster"}"#, "failed"),
     ] {
@@ -261,4 +261,27 @@ fn published_value_ends_with_its_connection_and_replaces_no_permanent_one() {
     drop(publisher);
     let view = reader.read().to_string();
     assert!(view.contains("svc/kept") && !view.contains("svc/api"), "{view}");
+}
+
+#[test]
+fn a_condition_without_a_value_deletes_nothing() {
+    let (_dir, agent) = dev_agent();
+    let mut client = Client::with_codes(&agent);
+
+    for (store, written) in [("register", "register_written"), ("kv", "kv_written")] {
+        let mut write = |write: Value| {
+            client.request(&json!({ "do": format!("{store}_write"), "writes": [write] }).to_string())
+        };
+        let version =
+            write(json!({ "key": "k", "value": { "text": "v" } }))["ok"][written]["version"].clone();
+
+        assert_eq!(write(json!({ "key": "k", "expect": version }))["code"], "invalid_request");
+        assert_eq!(agent.cli_ok(&[store, "get", "k"]), "v\n");
+
+        write(json!({ "key": "k", "expect": version, "value": null }));
+        assert_eq!(agent.cli(&[store, "get", "k"]).status.code(), Some(1));
+    }
+
+    let unconditional = client.request(r#"{"do":"register_write","writes":[{"key":"k"}]}"#);
+    assert_eq!(unconditional["code"], "invalid_request");
 }

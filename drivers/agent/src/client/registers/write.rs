@@ -26,7 +26,7 @@ pub(super) fn writes(args: &WriteArgs) -> Result<Vec<WriteView>, Failure> {
         if key.is_empty() {
             return Err(usage(key, "it is empty, which usually comes from an unset shell variable"));
         }
-        if writes.insert(key, WriteView { value, ..delete_write(key, None) }).is_some() {
+        if writes.insert(key, WriteView { value: value.into(), ..delete_write(key, None) }).is_some() {
             return Err(usage(key, "it is changed twice"));
         }
     }
