@@ -34,7 +34,7 @@ pub(crate) struct HookArgs {
     ///
     /// The paths are /health, /metrics, /members and /leader. `/metrics?labels=none` omits the labels
     /// `cluster` and `node`. The endpoint serves 64 concurrent clients, each for at most 20 seconds. On a wildcard
-    /// address, an encrypted member serves /members only to loopback clients.
+    /// address, an encrypted member does not serve /members.
     #[arg(long, value_name = "ADDR", value_parser = addr)]
     pub(crate) http: Option<SocketAddr>,
 }

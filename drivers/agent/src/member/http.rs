@@ -81,22 +81,20 @@ pub(crate) fn serve(listener: TcpListener, handler: Arc<RequestHandler>) -> io::
 async fn accept(listener: tokio::net::TcpListener, handler: Arc<RequestHandler>) {
     let permits = Arc::new(Semaphore::new(CLIENTS_MAX));
 
-    // Probes need a wildcard address, which must not publish what the members' traffic encrypts.
+    // Probes need a wildcard address, which must not publish what the members' traffic encrypts. A loopback
+    // client is no exception, because a mesh sidecar forwards remote requests from such an address.
     let is_wildcard = listener.local_addr().is_ok_and(|addr| addr.ip().to_canonical().is_unspecified());
-    let audience_of = |client: SocketAddr| {
-        let is_remote = is_wildcard && !client.ip().to_canonical().is_loopback();
-        if is_remote && handler.has_encryption() { Audience::Monitoring } else { Audience::Trusted }
-    };
 
     loop {
-        let Ok((stream, client)) = listener.accept().await else {
+        let Ok((stream, _)) = listener.accept().await else {
             // The process is probably out of file descriptors, which are freed as clients disconnect.
             sleep(Duration::from_millis(100)).await;
             continue;
         };
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else { continue };
 
-        let audience = audience_of(client);
+        let audience =
+            if is_wildcard && handler.has_encryption() { Audience::Monitoring } else { Audience::Trusted };
         let handler = Arc::clone(&handler);
         let service = service_fn(move |request: Request<Incoming>| {
             let response = route(request.method(), request.uri(), audience, &handler);
@@ -162,8 +160,8 @@ fn route(method: &Method, uri: &Uri, audience: Audience, handler: &RequestHandle
         "/members" if audience == Audience::Monitoring => respond(
             StatusCode::FORBIDDEN,
             TEXT_CONTENT_TYPE,
-            "forbidden: an encrypted member lists the members only to loopback clients; to publish the list, give \
-             --http a specific address\n",
+            "forbidden: an encrypted member does not list the members on a wildcard address; use `bruit members`, \
+             or give --http a specific address\n",
         ),
         "/members" => json(Reply::Members(handler.member_entries())),
         "/leader" => json(Reply::Leader(handler.leader())),

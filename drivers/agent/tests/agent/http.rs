@@ -105,7 +105,7 @@ fn half_closed_client_gets_its_response() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn encrypted_member_on_a_wildcard_address_lists_the_members_only_to_loopback_clients() {
+fn encrypted_member_on_a_wildcard_address_lists_the_members_to_nobody() {
     const SCRIPT: &str = r#"
         ip link set lo up && ip addr add 192.0.2.1/32 dev lo || exit
         echo created
@@ -122,7 +122,7 @@ fn encrypted_member_on_a_wildcard_address_lists_the_members_only_to_loopback_cli
     let output = unshare.output().map(|output| output.stdout).unwrap_or_default();
 
     match output.strip_prefix(b"created\n") {
-        Some(statuses) => assert_eq!(String::from_utf8_lossy(statuses), "200\n403\n200\n"),
+        Some(statuses) => assert_eq!(String::from_utf8_lossy(statuses), "403\n403\n200\n"),
         None => crate::support::skip("this user cannot create a network namespace"),
     }
 }
