@@ -66,8 +66,14 @@ fn main() -> ExitCode {
         Err(ArgsError::CommandLine(error)) => {
             let args: Vec<_> = std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()).collect();
             let error = tips::with_tip(error, &args);
-            let _ = error.print();
-            if error.use_stderr() { ExitCode::from(cli::usage_code(&args)) } else { ExitCode::SUCCESS }
+            let printed = error.print();
+            if error.use_stderr() {
+                return ExitCode::from(cli::usage_code(&args));
+            }
+
+            // The help and the version are regular output.
+            output::record_write_error(printed);
+            finish(output::flush_output())
         }
     }
 }

@@ -57,7 +57,8 @@ pub(crate) fn print_bytes(bytes: &[u8]) {
 /// The first error on writing to standard output.
 static FIRST_WRITE_ERROR: Mutex<Option<String>> = Mutex::new(None);
 
-fn record_write_error(written: std::io::Result<()>) {
+/// Remembers a failed write to standard output, for [`flush_output`]. A broken pipe is no failure.
+pub(crate) fn record_write_error(written: std::io::Result<()>) {
     if let Err(error) = written
         && error.kind() != std::io::ErrorKind::BrokenPipe
     {
@@ -69,5 +70,10 @@ fn record_write_error(written: std::io::Result<()>) {
 pub(crate) fn flush_output() -> Result<(), Failure> {
     record_write_error(std::io::stdout().flush());
     let failed = FIRST_WRITE_ERROR.lock().unwrap_or_else(PoisonError::into_inner).take();
-    failed.map_or(Ok(()), |error| Err(Failure::Refused(format!("cannot write the output: {error}"))))
+    failed.map_or(Ok(()), |error| Err(write_failure(error)))
+}
+
+/// Returns the failure of a command whose output is incomplete.
+pub(crate) fn write_failure(error: impl Display) -> Failure {
+    Failure::Refused(format!("cannot write the output: {error}"))
 }

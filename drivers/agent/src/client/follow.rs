@@ -15,12 +15,21 @@ use signal_hook::iterator::Signals;
 
 use crate::base::command;
 use crate::base::failure::Failure;
+use crate::base::output::write_failure;
 use crate::client::connection::{Agent, RESPONSE_TIMEOUT};
 use crate::client::text::text;
 use crate::protocol::Reply;
 
 /// The maximum payload size under any configuration.
 const PAYLOAD_BYTES_MAX: usize = FRAGMENTS_MAX * FRAGMENT_BYTES;
+
+/// Whether standard output still has a reader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Output {
+    Open,
+    /// The reader has closed the pipe or the terminal, so it wants no more.
+    Closed,
+}
 
 /// Returns the payload for an argument: the argument itself, or all of standard input for `-`.
 pub(crate) fn payload(arg: &OsStr) -> Result<Vec<u8>, Failure> {
@@ -44,7 +53,7 @@ pub(crate) fn report(agent: &mut Agent<'_>, within: Duration, json: bool) -> Res
     loop {
         let reply = agent.reply(Some(within.saturating_add(RESPONSE_TIMEOUT)))?;
         // Ignore a closed standard output, because the exit code still reports the result.
-        let _ = show(&reply, json)?;
+        show(&reply, json)?;
         if let Reply::All { .. } = reply {
             return Ok(());
         }
@@ -60,7 +69,7 @@ pub(crate) fn listen(agent: &mut Agent<'_>, json: bool) -> Result<(), Failure> {
     exit_on_closed_output()?;
     loop {
         let reply = agent.reply(None)?;
-        if show(&reply, json)?.is_err() {
+        if show(&reply, json)? == Output::Closed {
             return Ok(());
         }
         if let Reply::Ended {} = reply {
@@ -73,15 +82,7 @@ pub(crate) fn listen(agent: &mut Agent<'_>, json: bool) -> Result<(), Failure> {
 /// that.
 pub(super) fn exit_on_closed_output() -> Result<(), Failure> {
     let exit_when_closed = || {
-        // Without requested events, only a hang-up or an error ends the wait.
-        let out = stdout();
-        let mut outputs = [PollFd::new(out.as_fd(), PollFlags::empty())];
-        while poll(&mut outputs, PollTimeout::NONE) == Err(Errno::EINTR) {}
-
-        if outputs[0]
-            .revents()
-            .is_some_and(|events| events.intersects(PollFlags::POLLERR | PollFlags::POLLHUP))
-        {
+        if closes_within(PollTimeout::NONE) {
             command::kill_all();
             process::exit(0);
         }
@@ -91,6 +92,16 @@ pub(super) fn exit_on_closed_output() -> Result<(), Failure> {
         .spawn(exit_when_closed)
         .map(drop)
         .map_err(Failure::refused)
+}
+
+/// Returns whether standard output is closed, or closes within this time.
+fn closes_within(timeout: PollTimeout) -> bool {
+    // Without requested events, only a hang-up or an error ends the wait.
+    let out = stdout();
+    let mut outputs = [PollFd::new(out.as_fd(), PollFlags::empty())];
+    while poll(&mut outputs, timeout) == Err(Errno::EINTR) {}
+
+    outputs[0].revents().is_some_and(|events| events.intersects(PollFlags::POLLERR | PollFlags::POLLHUP))
 }
 
 /// Exits the process gracefully on Ctrl-C.
@@ -109,10 +120,17 @@ pub(crate) fn exit_on_signals() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints a reply. The inner result reports write errors, such as a broken pipe.
-pub(crate) fn show(reply: &Reply, json: bool) -> Result<io::Result<()>, Failure> {
+/// Prints a reply. Fails if a reader that still wants the output would miss it, as on a full disk.
+pub(crate) fn show(reply: &Reply, json: bool) -> Result<Output, Failure> {
     let line =
         if json { serde_json::to_string(reply).map_err(Failure::refused)? + "\n" } else { text(reply) };
+
     let mut out = stdout().lock();
-    Ok(out.write_all(line.as_bytes()).and_then(|()| out.flush()))
+    match out.write_all(line.as_bytes()).and_then(|()| out.flush()) {
+        Ok(()) => Ok(Output::Open),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe || closes_within(PollTimeout::ZERO) => {
+            Ok(Output::Closed)
+        }
+        Err(error) => Err(write_failure(error)),
+    }
 }

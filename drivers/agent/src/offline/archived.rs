@@ -1,7 +1,7 @@
 //! `bruit archived`: lists a state directory's archives of other clusters and earlier generations, and its
 //! replaced or damaged copies of the registers.
 
-use std::io::{IsTerminal, Write, stdout};
+use std::io::{IsTerminal, stdout};
 use std::path::Path;
 
 use bruit::internal::state::Archive;
@@ -11,7 +11,7 @@ use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
 use crate::base::label::harmless;
 use crate::base::label::quoted;
-use crate::base::output::{print, print_raw, warn};
+use crate::base::output::{print, print_bytes, print_raw, warn};
 use crate::base::register::RegisterView;
 use crate::base::roster::{ARCHIVE_HEADING_PREFIX, RosterFile};
 
@@ -104,7 +104,7 @@ fn print_value(archives: &[Archive], key: &str, json: bool) -> Result<(), Failur
     } else if stdout().is_terminal() {
         print(value.escaped());
     } else {
-        stdout().write_all(bytes).map_err(Failure::refused)?;
+        print_bytes(bytes);
     }
     Ok(())
 }

@@ -170,3 +170,21 @@ fn failure_to_persist_the_kv_store_is_reported() {
     assert_eq!(a.wait_exit(), Some(1));
     a.wait("the error", |line| line["event"] == "kv-left" && line["level"] == "error");
 }
+
+#[test]
+fn every_command_fails_if_its_output_is_lost() {
+    let (_dir, agent) = crate::protocol::dev_agent();
+    agent.cli_ok(&["register", "put", "k", "v"]);
+
+    for args in
+        ["register watch", "kv watch", "watch", "listen", "broadcast --report 5s x", "query q", "--help"]
+    {
+        let full = std::fs::File::options().write(true).open("/dev/full");
+        let Ok(full) = full else { return skip("this host has no /dev/full") };
+
+        let mut command = bruit();
+        command.arg("--json").args(args.split(' ')).env("BRUIT_CONTROL", &agent.control).stdout(full);
+        let output = command.output().expect("the process runs");
+        crate::registers::assert_outcome(&output, 1, "cannot write the output");
+    }
+}
