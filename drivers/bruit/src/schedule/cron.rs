@@ -1,6 +1,7 @@
 //! Crontab expressions in a time zone.
 
 use bruit_core::text::quoted;
+use croner::JobType;
 use croner::parser::{CronParser, FixedTimeRule};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -67,9 +68,32 @@ impl Cron {
     }
 
     pub(super) fn after(&self, time: Seconds) -> Option<Seconds> {
-        let start = Timestamp::from_second(time.try_into().ok()?).ok()?.to_zoned_datetime(self.zone.clone());
-        let next = self.pattern.find_next_occurrence(&start, false).ok()?;
-        next.timestamp().as_second().try_into().ok()
+        let start = Timestamp::from_second(time.try_into().ok()?).ok()?;
+        let next = self.next_in(self.zone.clone(), start)?;
+
+        // croner moves a skipped time to the end of its gap only if the rule also matches the day of that end.
+        let transitions = self.zone.following(start).map(|transition| transition.timestamp());
+        let gap_end = transitions.take_while(|at| *at < next).find(|at| self.is_due_in_gap(*at));
+        gap_end.unwrap_or(next).as_second().try_into().ok()
+    }
+
+    fn next_in(&self, zone: TimeZone, start: Timestamp) -> Option<Timestamp> {
+        let next = self.pattern.find_next_occurrence(&start.to_zoned_datetime(zone), false).ok()?;
+        Some(next.timestamp())
+    }
+
+    /// Returns whether the clocks skip a fixed time of this rule at a transition of the zone.
+    fn is_due_in_gap(&self, transition: Timestamp) -> bool {
+        let Ok(last_second) = Timestamp::from_second(transition.as_second() - 1) else { return false };
+        let former = self.zone.to_offset(last_second);
+        let gap_seconds = i64::from(self.zone.to_offset(transition).seconds() - former.seconds());
+        if gap_seconds <= 0 || self.pattern.determine_job_type() != JobType::FixedTime {
+            return false;
+        }
+
+        // The skipped times exist in a zone that keeps the former offset.
+        let due = self.next_in(TimeZone::fixed(former), last_second);
+        due.is_some_and(|due| due.as_second() < transition.as_second() + gap_seconds)
     }
 
     pub(super) fn offset_at(&self, time: Seconds) -> Option<i32> {

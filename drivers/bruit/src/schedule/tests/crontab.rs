@@ -21,6 +21,10 @@ fn expressions_mean_what_they_mean_in_a_crontab() {
         ("30 2,14 * * *", "europe/berlin", "10-30T20:00", ["10-31T02:30+02", "10-31T14:30+01"]),
         ("0 * * * *", "Europe/Berlin", "10-30T23:30", ["10-31T02:00+02", "10-31T02:00+01"]),
         ("0 0 * * *", "America/Santiago", "09-04T12:00", ["09-05T01:00-03", "09-06T00:00-03"]),
+        ("45 23 * * 6", "America/Nuuk", "03-27T12:00", ["03-28T00:00-01", "04-03T23:45-01"]),
+        ("0 23 27 * *", "America/Nuuk", "03-01T12:00", ["03-28T00:00-01", "04-27T23:00-01"]),
+        ("45 23 * * 0", "America/Nuuk", "03-27T12:00", ["03-28T23:45-01", "04-04T23:45-01"]),
+        ("*/30 23 * * 6", "America/Nuuk", "03-27T12:00", ["04-03T23:00-01", "04-03T23:30-01"]),
         ("0 9 * * 1", "UTC", "01-01T00:00", ["01-04T09:00Z", "01-11T09:00Z"]),
         ("0 9 * * 0", "UTC", "01-01T00:00", ["01-03T09:00Z", "01-10T09:00Z"]),
         (" 00\t09  * * 7\r\n", "utc", "01-01T00:00", ["01-03T09:00Z", "01-10T09:00Z"]),
@@ -44,10 +48,13 @@ fn due_times_do_not_depend_on_the_start_of_the_search() {
     for (zone, from) in [
         ("Europe/Berlin", "2027-03-27T21:00Z"),
         ("Europe/Berlin", "2027-10-30T21:00Z"),
+        ("America/Nuuk", "2027-03-27T21:00Z"),
         ("Australia/Lord_Howe", "2027-04-03T12:00Z"),
         ("Australia/Lord_Howe", "2027-10-02T12:00Z"),
     ] {
-        for expression in ["30 2 * * *", "45 1 * * *", "*/20 * * * *", "0,30 2 * * *", "30 1-3 * * *"] {
+        for expression in
+            ["30 2 * * *", "45 1 * * *", "*/20 * * * *", "0,30 2 * * *", "30 1-3 * * *", "45 23 * * 6"]
+        {
             let schedule = Schedule::cron("job", expression, zone).expect("valid");
             let times: Vec<_> = due_times(&schedule, seconds(from)).take(30).collect();
 
