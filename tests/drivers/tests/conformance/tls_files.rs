@@ -77,6 +77,17 @@ fn one_file_may_have_the_key_and_a_chain_with_the_leaf_last() {
 }
 
 #[test]
+fn a_name_between_the_sections_is_no_marker() {
+    let files = Authority::new().issue(|_| {});
+    let certificate = files.read("tls.crt");
+
+    for name in ["SHOP-BACK-END-CA", "CORP-ENDPOINT-CA", "RE-BEGIN", "FRONT-END CERTIFICATE", "A--END-CA"] {
+        files.write("tls.crt", &format!("issuer=CN={name}\n{certificate}        Subject: CN = {name}\n"));
+        assert_eq!(check(&files), Ok(()), "{name}");
+    }
+}
+
+#[test]
 fn a_section_that_cannot_be_used_is_refused_with_its_cause() {
     let authority = Authority::new();
     let valid = authority.pem();
@@ -86,6 +97,8 @@ fn a_section_that_cannot_be_used_is_refused_with_its_cause() {
         (valid[..200].to_owned(), format!("line {line} has no intact END")),
         (valid.replace("-----BEGIN", "----BEGIN"), "no intact BEGIN".to_owned()),
         (valid.replace("-----", "\u{2014}\u{2013}"), "no intact BEGIN".to_owned()),
+        (valid.replace("-----BEGIN", "BEGIN").replace('\n', ""), "no intact BEGIN".to_owned()),
+        ("-----BEGIN".to_owned(), "no intact BEGIN".to_owned()),
         (format!("#{valid}"), format!("line {line} is commented out")),
         (valid.replace('\n', "\\n"), format!("line {line} is not valid base64")),
         (valid.replace("CERTIFICATE", "X509 CRL"), "revocation list".to_owned()),

@@ -12,6 +12,10 @@ use crate::base::text::decode;
 const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 const DASHES: &str = "-----";
+/// The dashes of a marker, and those with which an editor may have replaced them.
+const DASH_CHARS: [char; 5] = ['-', '\u{2010}', '\u{2011}', '\u{2013}', '\u{2014}'];
+/// The last words of the usual labels.
+const LABEL_ENDINGS: [&str; 5] = ["CERTIFICATE", "KEY", "PARAMETERS", "CRL", "REQUEST"];
 
 #[derive(Default)]
 pub(super) struct Sections {
@@ -75,8 +79,20 @@ impl Sections {
     }
 }
 
-/// Returns whether a line outside the sections has the rest of a marker. An editor may have replaced its dashes.
+/// Returns whether a line outside the sections has the rest of a marker. A name in a comment, such as
+/// `issuer=CN=BACK-END-CA`, is none.
 fn has_marker(line: &str) -> bool {
-    let mut after_dashes = line.split(['-', '\u{2010}', '\u{2011}', '\u{2013}', '\u{2014}']).skip(1);
-    after_dashes.any(|text| text.starts_with("BEGIN") || text.starts_with("END"))
+    line.match_indices(DASH_CHARS).any(|(at, dash)| {
+        let before = &line[..at];
+        let after = &line[at + dash.len()..];
+        let Some(rest) = after.strip_prefix("BEGIN").or_else(|| after.strip_prefix("END")) else {
+            return false;
+        };
+
+        let starts_line = before.trim().chars().all(|char| DASH_CHARS.contains(&char));
+        let joins_words = dash == "-" && before.ends_with(char::is_alphanumeric);
+        let label = rest.split(DASH_CHARS).next().unwrap_or_default().trim_end();
+        let has_label = LABEL_ENDINGS.iter().any(|ending| label.ends_with(ending));
+        starts_line || has_label && !joins_words
+    })
 }
