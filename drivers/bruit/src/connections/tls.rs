@@ -25,7 +25,7 @@ use crate::base::path::anchored;
 use crate::base::text::span;
 use crate::monitoring::health::{HealthWarning, WarningId};
 use certificate::{Certificate, next_expiry};
-use credentials::{Credentials, Files};
+use credentials::{Configs, Credentials, Files};
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 /// A certificate causes a warning in the last fifth of its life, but not earlier than this before its end.
@@ -78,8 +78,21 @@ fn keep_reloading(watched: &Weak<Watched>) {
 }
 
 impl Watched {
-    fn current(&self) -> Arc<Credentials> {
-        Arc::clone(&lock(&self.current))
+    /// Returns the credentials, whose CAs are valid now. That needs no file, so a failed or hung reload cannot
+    /// prolong the life of a CA.
+    fn valid_credentials(&self) -> Arc<Credentials> {
+        let mut current = lock(&self.current);
+        let now = UnixTime::now().as_secs();
+        if current.has_outdated_anchors(now) {
+            *current = Arc::new(self.files.renew_anchors(&current, now));
+        }
+        Arc::clone(&current)
+    }
+
+    fn configs<'a>(&self, credentials: &'a Credentials) -> io::Result<&'a Configs> {
+        credentials.configs.as_ref().ok_or_else(|| {
+            io::Error::other(format!("no CA in {} is valid; replace it", self.files.paths[0].display()))
+        })
     }
 
     fn session(&self, connection: rustls::Connection, credentials: &Arc<Credentials>) -> Box<dyn Session> {
@@ -90,7 +103,7 @@ impl Watched {
     /// Adopts changed files once they are valid together.
     fn reload(&self) -> io::Result<()> {
         let contents = self.files.read()?;
-        if contents != self.current().contents {
+        if contents != self.valid_credentials().contents {
             let credentials = self.files.load(contents)?;
             tracing::info!(target: "bruit::tls", event = "tls-reloaded", "reloaded the TLS files: {}", summary(&credentials));
             *lock(&self.current) = Arc::new(credentials);
@@ -98,9 +111,9 @@ impl Watched {
         Ok(())
     }
 
-    /// Warns before this member's chain expires, and about an expired CA, which rustls would trust forever.
+    /// Warns before this member's chain expires, and about an expired CA, whose members are cut off.
     fn expiry_warning(&self) -> Option<HealthWarning> {
-        let (current, now) = (self.current(), UnixTime::now().as_secs());
+        let (current, now) = (self.valid_credentials(), UnixTime::now().as_secs());
         let (first, path) = &current.first_to_expire;
         let left = first.validity.end.saturating_sub(now);
         let life = first.validity.end.saturating_sub(first.validity.start);
@@ -112,7 +125,7 @@ impl Watched {
         } else {
             let expired = current.authorities.iter().find(|authority| authority.validity.end < now)?;
             format!(
-                "{} has expired, but is still trusted; remove it",
+                "{} has expired, and is no longer trusted; remove it",
                 describe(expired, &self.files.paths[0])
             )
         };
@@ -126,6 +139,9 @@ fn describe(certificate: &Certificate, path: &Path) -> String {
 
 /// Lets an operator verify each step of a rotation.
 fn summary(Credentials { authorities, first_to_expire: (first, path), .. }: &Credentials) -> String {
+    let now = UnixTime::now().as_secs();
+    let authorities: Vec<_> = authorities.iter().filter(|ca| ca.is_valid_at(now)).collect();
+
     let latest = authorities.iter().skip(authorities.len().saturating_sub(LOGGED_AUTHORITIES_MAX));
     let names: Vec<String> = latest.map(|ca| format!("{} until {}", ca.subject, ca.end_date)).collect();
     let omitted = if names.len() < authorities.len() { "..., " } else { "" };
@@ -140,15 +156,17 @@ fn summary(Credentials { authorities, first_to_expire: (first, path), .. }: &Cre
 
 impl Certificates for Watched {
     fn client(&self) -> io::Result<Box<dyn Session>> {
-        let credentials = self.current();
-        let connection =
-            rustls::ClientConnection::new(Arc::clone(&credentials.client), self.files.name.clone());
+        let credentials = self.valid_credentials();
+        let connection = rustls::ClientConnection::new(
+            Arc::clone(&self.configs(&credentials)?.client),
+            self.files.name.clone(),
+        );
         Ok(self.session(connection.map_err(io::Error::other)?.into(), &credentials))
     }
 
     fn server(&self) -> io::Result<Box<dyn Session>> {
-        let credentials = self.current();
-        let connection = rustls::ServerConnection::new(Arc::clone(&credentials.server));
+        let credentials = self.valid_credentials();
+        let connection = rustls::ServerConnection::new(Arc::clone(&self.configs(&credentials)?.server));
         Ok(self.session(connection.map_err(io::Error::other)?.into(), &credentials))
     }
 
@@ -161,7 +179,7 @@ impl Certificates for Watched {
     }
 
     fn expiry(&self) -> u64 {
-        self.current().first_to_expire.0.validity.end
+        self.valid_credentials().first_to_expire.0.validity.end
     }
 }
 
@@ -213,7 +231,7 @@ fn refuse(error: rustls::Error) -> io::Error {
     match error {
         rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        ) => io::Error::new(MISMATCH, "its certificate is from another CA"),
+        ) => io::Error::new(MISMATCH, "its certificate is from another CA, or from an expired one"),
         rustls::Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::DecryptError) => {
             io::Error::new(MISMATCH, "it does not trust the CA of this member's certificate")
         }
@@ -231,8 +249,10 @@ impl Session for TlsSession {
     }
 
     fn is_outdated(&self) -> bool {
-        let has_expired = matches!(self.peer, Peer::ValidUntil(end) if end < UnixTime::now().as_secs());
-        has_expired || self.credentials.strong_count() == 0
+        let now = UnixTime::now().as_secs();
+        let has_expired = matches!(self.peer, Peer::ValidUntil(end) if end < now);
+        has_expired
+            || self.credentials.upgrade().is_none_or(|credentials| credentials.has_outdated_anchors(now))
     }
 
     fn write_records(&mut self, socket: &mut TcpStream) -> io::Result<()> {

@@ -197,6 +197,28 @@ fn a_connection_ends_with_its_certificate_or_its_ca() {
 }
 
 #[test]
+fn a_ca_that_expires_while_a_member_runs_loses_its_trust_even_if_no_reload_succeeds() {
+    let lasting = Authority::new();
+    let expiring = Authority::with("expiring", None, expire_in(Duration::from_secs(5)));
+    let (with_both, with_one) = (lasting.issue(|_| {}), expiring.issue(|_| {}));
+    with_both.write("ca.crt", &(lasting.pem() + &expiring.pem()));
+
+    let nodes = [(&with_both, &lasting), (&with_one, &expiring)].map(|(files, authority)| {
+        let node = start("a", files.transport());
+        let connection = connect(&node, authority, Some(&with_one)).expect("accepted");
+        (node, authority, connection)
+    });
+    with_both.write("ca.crt", "");
+
+    let [node, _] = nodes.map(|(node, authority, connection)| {
+        assert_closed(connection);
+        assert!(!answers(&node, authority, Some(&with_one)));
+        node
+    });
+    assert!(answers(&node, &lasting, Some(&with_both)));
+}
+
+#[test]
 fn two_tls_transports_are_refused() {
     let [first, second] = [(); 2].map(|()| Authority::new().issue(|_| {}));
     assert!(

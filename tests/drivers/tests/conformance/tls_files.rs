@@ -186,12 +186,31 @@ fn the_first_end_in_the_chain_is_reported_with_its_name() {
 }
 
 #[test]
-fn an_expired_ca_causes_a_warning() {
-    let files = Authority::new().issue(|_| {});
-    files.write("ca.crt", &(files.read("ca.crt") + &Authority::with("former", None, expire).pem()));
+fn an_expired_ca_admits_nobody_and_causes_a_warning() {
+    let (current, former) = (Authority::new(), Authority::with("former", None, expire));
+    let files = current.issue(|_| {});
+    files.write("ca.crt", &(current.pem() + &former.pem()));
     let node = start("a", files.transport());
     node.start().expect("starts");
-    assert!(warning(&node, WarningId::CertificateExpiring).contains("still trusted"));
+
+    assert!(answers(&node, &current, Some(&files)));
+    assert!(!answers(&node, &current, Some(&former.issue(|_| {}))));
+    assert!(warning(&node, WarningId::CertificateExpiring).contains("no longer trusted"));
+}
+
+#[test]
+fn a_chain_that_needs_an_invalid_ca_is_refused() {
+    let expired = Authority::with("root", None, expire);
+    let future = Authority::with("root", None, |params| params.not_before = rcgen::date_time_ymd(4000, 1, 1));
+
+    for (root, cause) in [(expired, "has expired on 2001-01-01"), (future, "is not valid yet")] {
+        let files = root.issue(|_| {});
+        for others in [String::new(), Authority::new().pem()] {
+            files.write("ca.crt", &(root.pem() + &others));
+            let error = check(&files).expect_err("refused");
+            assert!(error.contains(&format!("ca.crt: the CA \"CN=root\" {cause}")), "{error}");
+        }
+    }
 }
 
 #[cfg(unix)]

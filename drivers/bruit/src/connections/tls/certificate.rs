@@ -49,6 +49,11 @@ impl Certificate {
             der,
         })
     }
+
+    /// Returns whether a Unix time lies within the certificate's life, which includes its last second.
+    pub(super) fn is_valid_at(&self, time: u64) -> bool {
+        (self.validity.start..=self.validity.end).contains(&time)
+    }
 }
 
 /// Returns the first time from `now` at which one of these certificates expires. Those that have expired before

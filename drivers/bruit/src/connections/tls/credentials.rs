@@ -31,12 +31,37 @@ pub(super) struct Files {
 }
 
 pub(super) struct Credentials {
-    pub(super) client: Arc<ClientConfig>,
-    pub(super) server: Arc<ServerConfig>,
+    /// `None` if no CA is valid any more.
+    pub(super) configs: Option<Configs>,
+    /// The Unix time at which the trusted CAs were valid. rustls ignores the dates of a trust anchor.
+    checked_at: u64,
+    /// All CAs of the file, including the untrusted ones.
     pub(super) authorities: Vec<Certificate>,
     /// The certificate whose expiry ends this member's chain, and its file.
     pub(super) first_to_expire: (Certificate, PathBuf),
     pub(super) contents: Contents,
+}
+
+pub(super) struct Configs {
+    pub(super) client: Arc<ClientConfig>,
+    pub(super) server: Arc<ServerConfig>,
+    verifier: Arc<dyn ClientCertVerifier>,
+}
+
+/// What the three files contain.
+struct Parsed {
+    authorities: Vec<Certificate>,
+    /// This member's certificate, followed by its issuers.
+    chain: Vec<Certificate>,
+    key: PrivateKeyDer<'static>,
+    provider: Arc<CryptoProvider>,
+}
+
+impl Credentials {
+    /// Returns whether a CA has expired or become valid since these credentials were built.
+    pub(super) fn has_outdated_anchors(&self, now: u64) -> bool {
+        self.authorities.iter().any(|ca| ca.is_valid_at(now) != ca.is_valid_at(self.checked_at))
+    }
 }
 
 /// Returns a function that adds the name of a file to an error.
@@ -128,6 +153,43 @@ impl Files {
 
     /// Fails unless this member would accept its own certificate, both from a client and from a server.
     pub(super) fn load(&self, contents: Contents) -> io::Result<Credentials> {
+        let now = UnixTime::now().as_secs();
+        let parsed = self.parse(&contents)?;
+        let roots = self.roots(&parsed.authorities, now)?;
+        let Parsed { authorities, chain, provider, .. } = &parsed;
+        let invalid = |error| in_file(&self.paths[1])(self.explain(&error, chain));
+
+        verify_issuer(chain, &roots, provider)
+            .map_err(|error| self.untrusted_issuer(&parsed, now).unwrap_or_else(|| invalid(error)))?;
+        let configs = self.configs(&parsed, roots)?;
+        self.verify_usage(chain, &*configs.verifier).map_err(invalid)?;
+
+        Ok(Credentials {
+            configs: Some(configs),
+            checked_at: now,
+            first_to_expire: self.first_to_expire(chain, authorities, provider),
+            authorities: parsed.authorities,
+            contents,
+        })
+    }
+
+    /// Returns the same credentials, with the CAs that are valid at `now`. Unlike a reload, this must not fail if
+    /// this member's own chain has ended, because an expired CA would then stay trusted.
+    pub(super) fn renew_anchors(&self, previous: &Credentials, now: u64) -> Credentials {
+        let configs = self
+            .parse(&previous.contents)
+            .and_then(|parsed| self.configs(&parsed, self.roots(&parsed.authorities, now)?));
+
+        Credentials {
+            configs: configs.ok(),
+            checked_at: now,
+            authorities: previous.authorities.clone(),
+            first_to_expire: previous.first_to_expire.clone(),
+            contents: previous.contents.clone(),
+        }
+    }
+
+    fn parse(&self, contents: &Contents) -> io::Result<Parsed> {
         let [ca_path, certificate_path, key_path] = &self.paths;
         let authorities = certificates(&contents[0]).map_err(in_file(ca_path))?;
         let mut chain = certificates(&contents[1]).map_err(in_file(certificate_path))?;
@@ -135,31 +197,43 @@ impl Files {
 
         let provider = provider()?;
         self.put_own_first(&mut chain, &key, &provider).map_err(in_file(key_path))?;
+        Ok(Parsed { authorities, chain, key, provider })
+    }
 
+    /// Returns the CAs that are valid at `now` as trust anchors.
+    fn roots(&self, authorities: &[Certificate], now: u64) -> io::Result<RootCertStore> {
         let mut roots = RootCertStore::empty();
-        for Certificate { der, subject, .. } in &authorities {
+        for Certificate { der, subject, .. } in authorities.iter().filter(|ca| ca.is_valid_at(now)) {
             roots
                 .add(der.clone())
-                .map_err(|_| in_file(ca_path)(format!("{subject} is not usable as a CA")))?;
+                .map_err(|_| in_file(&self.paths[0])(format!("{subject} is not usable as a CA")))?;
         }
+        Ok(roots)
+    }
+
+    /// Fails if there are no roots.
+    fn configs(
+        &self,
+        Parsed { chain, key, provider, .. }: &Parsed,
+        roots: RootCertStore,
+    ) -> io::Result<Configs> {
+        let [ca_path, _, key_path] = &self.paths;
         let roots = Arc::new(roots);
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider));
         let verifier = verifier.build().map_err(in_file(ca_path))?;
 
-        let verified = self.verify(&chain, &roots, &*verifier, &provider);
-        verified.map_err(|error| in_file(certificate_path)(self.explain(&error, &chain)))?;
-        let first_to_expire = self.first_to_expire(&chain, &authorities, &provider);
-
-        let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        let mut client = ClientConfig::builder_with_provider(Arc::clone(provider))
             .with_protocol_versions(&[&TLS13])
             .and_then(|builder| {
-                builder.with_root_certificates(roots).with_client_auth_cert(ders(&chain), key.clone_key())
+                builder.with_root_certificates(roots).with_client_auth_cert(ders(chain), key.clone_key())
             })
             .map_err(in_file(key_path))?;
-        let mut server = ServerConfig::builder_with_provider(provider)
+        let mut server = ServerConfig::builder_with_provider(Arc::clone(provider))
             .with_protocol_versions(&[&TLS13])
             .and_then(|builder| {
-                builder.with_client_cert_verifier(verifier).with_single_cert(ders(&chain), key)
+                builder
+                    .with_client_cert_verifier(Arc::clone(&verifier))
+                    .with_single_cert(ders(chain), key.clone_key())
             })
             .map_err(in_file(key_path))?;
 
@@ -167,13 +241,30 @@ impl Files {
         client.resumption = Resumption::disabled();
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
-        Ok(Credentials {
-            client: Arc::new(client),
-            server: Arc::new(server),
-            authorities,
-            first_to_expire,
-            contents,
-        })
+        Ok(Configs { client: Arc::new(client), server: Arc::new(server), verifier })
+    }
+
+    /// Returns an error that names the CA of this member's chain, if only its dates prevent the verification.
+    fn untrusted_issuer(
+        &self,
+        Parsed { authorities, chain, provider, .. }: &Parsed,
+        now: u64,
+    ) -> Option<io::Error> {
+        let has_signed = |ca: &&Certificate| {
+            let mut roots = RootCertStore::empty();
+            roots.add(ca.der.clone()).is_ok() && verify_issuer(chain, &roots, provider).is_ok()
+        };
+        let Certificate { subject, validity, end_date, .. } =
+            authorities.iter().filter(|ca| !ca.is_valid_at(now)).find(has_signed)?;
+
+        let own = self.paths[1].display();
+        Some(in_file(&self.paths[0])(if now < validity.start {
+            format!("the CA {subject} is not valid yet, and has signed {own}; check this host's clock")
+        } else {
+            format!(
+                "the CA {subject} has expired on {end_date}, and has signed {own}; renew or replace the CA"
+            )
+        }))
     }
 
     /// Moves the certificate of the key to the front of the chain, which issuers write in either order.
@@ -196,14 +287,12 @@ impl Files {
         Ok(())
     }
 
-    fn verify(
+    /// Checks the name of this member's certificate, and that a server would accept it.
+    fn verify_usage(
         &self,
         chain: &[Certificate],
-        roots: &RootCertStore,
         verifier: &dyn ClientCertVerifier,
-        provider: &CryptoProvider,
     ) -> Result<(), rustls::Error> {
-        verify_issuer(chain, roots, provider)?;
         verify_server_name(&ParsedCertificate::try_from(&chain[0].der)?, &self.name)?;
         verifier.verify_client_cert(&chain[0].der, &ders(&chain[1..]), UnixTime::now()).map(drop)
     }
