@@ -159,7 +159,8 @@ pub(crate) enum CliCommand {
     /// the archived keys of the member map and the KV store, and each copy of the registers that was
     /// archived, replaced or damaged.
     ///
-    /// bruit never deletes an archive. `bruit health` warns while a replaced copy of the registers exists.
+    /// bruit never deletes an archive. `bruit health` warns while a replaced copy of the registers exists, and
+    /// while an earlier generation has KV keys.
     ///
     /// To restore the state of a different cluster, start an agent with the same state directory, and pass
     /// that cluster's name to `bruit agent --cluster`.
@@ -180,6 +181,10 @@ pub(crate) enum CliCommand {
         /// `bruit register import`.
         #[arg(long, value_name = "TAG", conflicts_with_all = ["cluster", "key"])]
         registers: Option<String>,
+        /// Print the KV keys of the archive with this tag, such as life-0123456789abcdef, in the format of
+        /// `bruit kv import`. Values with a TTL are omitted.
+        #[arg(long, value_name = "TAG", conflicts_with_all = ["cluster", "key", "registers"])]
+        kv: Option<String>,
     },
 }
 

@@ -118,7 +118,8 @@ fn run(cli: Cli, options: &ResolvedOptions) -> Result<(), Failure> {
             Ok(())
         }
         CliCommand::Archived { state, registers: Some(tag), .. } => archived::export_registers(&state, &tag),
-        CliCommand::Archived { state, cluster, key, registers: None } => {
+        CliCommand::Archived { state, kv: Some(tag), .. } => archived::export_kv(&state, &tag),
+        CliCommand::Archived { state, cluster, key, registers: None, kv: None } => {
             archived::aside(&state, cluster.as_deref(), key.as_deref(), json)
         }
     }

@@ -42,19 +42,7 @@ pub(crate) fn aside(
 
 /// Prints the registers of one archive as the JSON lines that `bruit register import` reads.
 pub(crate) fn export_registers(state: &Path, tag: &str) -> Result<(), Failure> {
-    let archives = select(state, Some(tag))?;
-    let [archive] = archives.as_slice() else {
-        let tags = archives.iter().map(|aside| harmless(&aside.mark)).collect::<Vec<_>>().join(", ");
-        return Err(Failure::Refused(format!("several archives match; pass one of these tags: {tags}")));
-    };
-
-    for path in &archive.damaged {
-        warn(&format!(
-            "warning: {} is damaged or missing, so values may be missing, outdated or corrupt; check them \
-             before you import them",
-            path.display()
-        ));
-    }
+    let archive = select_for_export(state, tag)?;
     if archive.registers.is_empty() {
         return Err(Failure::Refused(format!("no readable registers in the archive {}", harmless(tag))));
     }
@@ -63,6 +51,36 @@ pub(crate) fn export_registers(state: &Path, tag: &str) -> Result<(), Failure> {
         print(json!(RegisterView::new(key.clone(), register)));
     }
     Ok(())
+}
+
+/// Prints the KV keys of one archive as the JSON lines that `bruit kv import` reads.
+pub(crate) fn export_kv(state: &Path, tag: &str) -> Result<(), Failure> {
+    let archive = select_for_export(state, tag)?;
+    if archive.kv.is_empty() {
+        return Err(Failure::Refused(format!("no readable KV keys in the archive {}", harmless(tag))));
+    }
+
+    for (key, value) in &archive.kv {
+        print(json!({ "key": key, "value": Bytes::of(value) }));
+    }
+    Ok(())
+}
+
+/// Returns the only archive with this tag, and warns about its damaged files.
+fn select_for_export(state: &Path, tag: &str) -> Result<Archive, Failure> {
+    let [archive] = <[Archive; 1]>::try_from(select(state, Some(tag))?).map_err(|archives| {
+        let tags = archives.iter().map(|aside| harmless(&aside.mark)).collect::<Vec<_>>().join(", ");
+        Failure::Refused(format!("several archives match; pass one of these tags: {tags}"))
+    })?;
+
+    for path in &archive.damaged {
+        warn(&format!(
+            "warning: {} is damaged or missing, so values may be missing, outdated or corrupt; check them \
+             before you import them",
+            path.display()
+        ));
+    }
+    Ok(archive)
 }
 
 /// Returns the archives with this cluster name or tag, or all archives.
@@ -142,7 +160,7 @@ fn text(aside: &Archive) -> String {
         text += &format!("#   {}\n", harmless(key));
     }
     if !kv.is_empty() {
-        text += &format!("# KV keys: {}\n", kv.len());
+        text += &format!("# KV keys: {} (export them with --kv {mark})\n", kv.len());
         for (key, _) in kv {
             text += &format!("#   {}\n", harmless(key));
         }

@@ -188,3 +188,46 @@ fn every_command_fails_if_its_output_is_lost() {
         crate::registers::assert_outcome(&output, 1, "cannot write the output");
     }
 }
+
+#[test]
+fn health_names_the_command_that_restores_the_only_copy_of_the_kv_store() {
+    let dir = tempfile::Builder::new().prefix("it's here").tempdir().expect("a directory");
+    let start = |name, join: &[&str]| Agent::start(dir.path(), name, join);
+    let found_cluster = |name| {
+        let voter = start(name, &[]);
+        let voters = dir.path().join("voters");
+        std::fs::write(&voters, name).expect("written");
+        voter.cli_ok(&["roster", "set", voters.to_str().expect("a UTF-8 path")]);
+        voter
+    };
+    let warning = |agent: &Agent| {
+        let health = String::from_utf8(agent.cli(&["health"]).stdout).expect("UTF-8");
+        health.lines().find(|line| line.contains("KV keys archived")).map(str::to_owned)
+    };
+
+    let voter = found_cluster("a");
+    let worker = start("worker", &[&voter.addr]);
+    wait_until("the roster is stored", || dir.path().join("worker/roster.slot").exists().then_some(()));
+    worker.cli_ok(&["kv", "put", "lost", "old"]);
+    worker.cli_ok(&["kv", "put", "rewritten", "old"]);
+    drop((voter, worker));
+
+    let voter = found_cluster("b");
+    voter.cli_ok(&["kv", "put", "rewritten", "new"]);
+    let worker = start("worker", &[&voter.addr]);
+    wait_until("health warns", || warning(&worker));
+    drop(worker);
+    let worker = start("worker", &[&voter.addr]);
+    let text = wait_until("the warning outlasts a restart", || warning(&worker));
+
+    let script = format!(r#"bruit() {{ "$0" "$@"; }}; {}"#, text.split('`').nth(1).expect("a command"));
+    let mut shell = crate::support::command("sh");
+    shell.args(["-c", &script, env!("CARGO_BIN_EXE_bruit")]).env("BRUIT_CONTROL", &voter.control);
+    assert!(shell.output().expect("sh runs").status.success(), "{script}");
+    assert_eq!(["lost", "rewritten"].map(|key| voter.cli_ok(&["kv", "get", key])), ["old\n", "new\n"]);
+
+    let mut shell = crate::support::command("sh");
+    shell.args(["-c", "mv kv*.life-*.slot .."]).current_dir(dir.path().join("worker"));
+    assert!(shell.status().expect("sh runs").success());
+    wait_until("the warning ends", || warning(&worker).is_none().then_some(()));
+}

@@ -22,6 +22,7 @@ use crc::{CRC_32_ISCSI, Crc};
 use crate::base::path::anchored;
 use crate::disk::directory::{create_private_dir, try_lock};
 use file_system::{FileSystem, Os};
+use kv_archives::KvArchives;
 use locks::{HeldLocks, NoteStatus};
 use register_repair::Repair;
 
@@ -32,6 +33,7 @@ mod copies;
 mod damaged;
 mod file;
 mod file_system;
+mod kv_archives;
 mod locks;
 mod owner;
 mod predecessor;
@@ -240,6 +242,7 @@ pub struct StateDir {
     register_repair: Repair,
     /// Whether the directory had a replaced copy of the registers when it was last listed.
     has_register_archive: AtomicBool,
+    kv_archives: KvArchives,
     fs: Arc<dyn FileSystem>,
     locks: Mutex<HeldLocks>,
     note: NoteStatus,
@@ -272,6 +275,7 @@ impl StateDir {
             ignored: Vec::new(),
             register_repair: Repair::default(),
             has_register_archive: AtomicBool::new(false),
+            kv_archives: KvArchives::default(),
             fs,
             locks: Mutex::new(HeldLocks::new(lock)),
             note: NoteStatus::default(),

@@ -100,6 +100,10 @@ struct Writer {
 
 impl Writer {
     fn run(mut self) {
+        if self.lane == Lane::General {
+            self.dir.find_kv_archives();
+        }
+
         loop {
             let job = self.queues.of(self.lane).next();
             self.check_files();
@@ -141,6 +145,9 @@ impl Writer {
         // An operator ends the health warning by moving the archive away.
         if self.lane == Lane::General && self.dir.has_register_archive() {
             self.dir.find_register_archive();
+        }
+        if self.lane == Lane::General {
+            self.dir.forget_moved_kv_archives();
         }
 
         let withdrawal = self.dir.withdraw_note_if_due();
@@ -205,6 +212,7 @@ impl Writer {
         let requested = self.pending().to_archive.clone();
         for tag in requested.into_iter().filter(|tag| tag.slots().contains(&slot)) {
             self.dir.archive_slots(tag)?;
+            self.dir.find_kv_archives();
             self.pending().to_archive.retain(|other| *other != tag);
         }
         Ok(())

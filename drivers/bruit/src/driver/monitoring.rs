@@ -99,6 +99,8 @@ impl Driver {
         let mut warnings = health::of(&self.node, self.clock.now(), wall_nanos, &self.monitoring.voters);
         let dir = self.store.as_ref().and_then(|store| store.dir.as_ref());
         warnings.extend(dir.is_some_and(|dir| dir.has_register_archive()).then(health::register_archive));
+        let archive = dir.and_then(|dir| dir.first_kv_archive());
+        warnings.extend(archive.map(|(path, archive)| health::kv_archive(path, &archive.tag, archive.keys)));
         warnings.extend(self.runtime_blocked_for().map(health::blocked_runtime));
         warnings.extend(self.monitoring.socket_warnings.iter().cloned());
         warnings

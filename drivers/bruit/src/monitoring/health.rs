@@ -244,6 +244,24 @@ pub(crate) fn register_archive() -> HealthWarning {
     HealthWarning::new(WarningId::RegisterArchive, text.to_owned())
 }
 
+/// The warning that the state directory `dir` has the KV keys of an earlier generation.
+pub(crate) fn kv_archive(dir: &std::path::Path, tag: &str, keys: usize) -> HealthWarning {
+    let keys = if keys == 1 { "1 key".to_owned() } else { format!("{keys} keys") };
+    let dir = shell_word(&dir.to_string_lossy());
+    let text = format!(
+        "KV keys archived: the state directory has {keys} of an earlier cluster with this name, which may be the only \
+         copy; to restore what this cluster lacks, run `bruit archived --state {dir} --kv {tag} | bruit kv import \
+         --if-absent -`; to end this warning, move kv*.{tag}.slot elsewhere"
+    );
+    HealthWarning::new(WarningId::KvArchive, crate::base::text::harmless(&text))
+}
+
+/// Quotes a text if a shell would split or expand it.
+fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|char| char.is_alphanumeric() || "/._-".contains(char));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r#"'"'"'"#)) }
+}
+
 /// Returns the reason why a member is not ready, as a warning for the log. Other events already log the quorum,
 /// the disk and the waits of a normal start.
 pub(crate) fn lasting_unreadiness(readiness: Readiness) -> Option<HealthWarning> {

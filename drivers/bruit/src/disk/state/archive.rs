@@ -214,7 +214,7 @@ fn cluster(fs: &dyn FileSystem, dir: &Path, mark: &str) -> Option<String> {
 }
 
 /// Returns the tag in an archived file's name, which identifies the archive that the file belongs to.
-fn archive_tag(file: &str) -> Option<String> {
+pub(super) fn archive_tag(file: &str) -> Option<String> {
     let (stem, rest) = file.split_once('.')?;
     let (mark, extension) = rest.rsplit_once('.')?;
     let original = format!("{stem}.{extension}");
@@ -230,7 +230,11 @@ fn archive_tag(file: &str) -> Option<String> {
 
 /// Returns whether a tag belongs to a cluster or a generation, and not only to a copy of the registers.
 fn is_cluster_archive(mark: &str) -> bool {
-    mark.starts_with("of-") || mark.starts_with("life-")
+    mark.starts_with("of-") || is_generation_archive(mark)
+}
+
+pub(super) fn is_generation_archive(mark: &str) -> bool {
+    mark.starts_with("life-")
 }
 
 /// Decodes a stored roster by restoring it into a temporary node.

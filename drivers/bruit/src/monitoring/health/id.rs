@@ -116,6 +116,8 @@ pub enum WarningId {
     OneWayConnection,
     /// This member accepts a second transport.
     TransportMigration,
+    /// The state directory has the archived KV keys of an earlier cluster with this name.
+    KvArchive,
     /// The warning was decoded from the output of another release.
     // Serde needs this variant last, and its released discriminant must not change.
     #[default]
@@ -158,7 +160,7 @@ impl WarningId {
             Self::NearLimit => "capacity",
             Self::ClusterFull => "cluster-full",
             Self::OtherCluster => "cluster",
-            Self::WriteFailed | Self::StateFile => "disk",
+            Self::WriteFailed | Self::StateFile | Self::KvArchive => "disk",
             Self::MisplacedOption => "options",
             Self::Journal => "journal",
             Self::KeyFileUnusable | Self::KeyFileNotUpdated => "key-file",
