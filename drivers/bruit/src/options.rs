@@ -17,12 +17,14 @@ use crate::base::text::{shortened, span};
 use crate::disk::keyring::Keys;
 
 mod choices;
+mod hints;
 mod spelling;
 mod transport;
 mod variables;
 
 pub use crate::base::flaw::plain_name;
 pub use choices::{Choices, Naming};
+pub use hints::{SYNONYMS, intended_option};
 pub use spelling::{Spelling, trim_variable, voter_list_flaw};
 pub use transport::{Protocol, Transport, transport};
 pub use variables::{AGENT_VARIABLES, CLIENT_VARIABLES, MEMBER_VARIABLES, check_environment};

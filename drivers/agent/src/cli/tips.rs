@@ -1,9 +1,12 @@
 //! Tips for users who type a command or option of another tool, such as Serf or Consul. clap's suggestion of
 //! the most similar spelling would mislead them.
 
-use clap::Error;
+use bruit::internal::options::intended_option;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, CommandFactory as _, Error};
+
+use crate::cli::Cli;
 
 /// Commands of other tools, each with a tip that names bruit's equivalent.
 const COMMAND_TIPS: [(&str, &str); 18] = [
@@ -64,16 +67,32 @@ pub(crate) fn with_tip(mut error: Error, args: &[String]) -> Error {
             COMMAND_TIPS.iter().find(|(known, _)| known == arg).map(|(_, tip)| (*tip).to_owned())
         }
         (_, Some(ContextValue::String(arg))) if error.kind() == ErrorKind::UnknownArgument => {
-            if arg.starts_with('-') { single_dash_tip(arg, args) } else { lock_command_tip(&error) }
+            match arg.strip_prefix("--") {
+                Some(name) => intended_flag(name, args).map(|flag| format!("did you mean --{flag}?")),
+                None if arg.starts_with('-') => single_dash_tip(arg, args),
+                None => lock_command_tip(&error),
+            }
         }
         _ => None,
     };
 
     if let Some(tip) = tip {
         error.remove(ContextKind::SuggestedSubcommand);
+        error.remove(ContextKind::SuggestedArg);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![StyledStr::from(tip)]));
     }
     error
+}
+
+/// Returns the long option of the command in `args` that an unknown name probably means.
+fn intended_flag(name: &str, args: &[String]) -> Option<String> {
+    let mut root = Cli::command();
+    root.build();
+    let command =
+        args.iter().skip(1).fold(&root, |command, arg| command.find_subcommand(arg).unwrap_or(command));
+
+    let flags: Vec<&str> = command.get_arguments().filter_map(Arg::get_long).collect();
+    intended_option(name, &flags).map(str::to_owned)
 }
 
 /// Returns the tip for a user who has omitted `--` between the lock name and the command, as `flock` allows.
@@ -92,9 +111,12 @@ fn single_dash_tip(short_flag: &str, args: &[String]) -> Option<String> {
     let known = OPTION_TIPS
         .iter()
         .find(|(command, option, _)| *option == name && args.iter().any(|arg| arg == command));
-    Some(
-        known.map_or_else(|| format!("long options take two dashes: -{name}"), |(.., tip)| (*tip).to_owned()),
-    )
+    if let Some((.., tip)) = known {
+        return Some((*tip).to_owned());
+    }
+
+    let flag = intended_flag(&name[1..], args).unwrap_or_else(|| name[1..].to_owned());
+    Some(format!("long options take two dashes: --{flag}"))
 }
 
 #[cfg(test)]
@@ -102,7 +124,6 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::cli::Cli;
 
     #[test]
     fn commands_of_other_tools_get_a_tip() {
@@ -133,12 +154,27 @@ mod tests {
             ("members -status alive", "two dashes: --status"),
             ("tags -set role=web", "`bruit tags set KEY=VALUE`"),
             ("keys -list", "`bruit keyring` lists"),
-            ("agent -node=one", "two dashes: --node"),
+            ("agent -node=one", "two dashes: --name"),
         ] {
             let args: Vec<_> = ["bruit"].into_iter().chain(args.split(' ')).map(str::to_owned).collect();
             let error = Cli::try_parse_from(&args).expect_err("invalid arguments");
             let text = with_tip(error, &args).to_string();
             assert!(text.contains(tip), "{text}");
+        }
+    }
+
+    #[test]
+    fn every_synonym_leads_to_its_flag() {
+        for (flag, synonyms) in bruit::internal::options::SYNONYMS {
+            // `--tags` is an alias.
+            for synonym in synonyms.iter().filter(|synonym| **synonym != "tags") {
+                let args = ["bruit", "agent", &format!("--{synonym}=x")].map(str::to_owned);
+                let text = with_tip(Cli::try_parse_from(&args).expect_err(synonym), &args).to_string();
+                assert!(
+                    text.contains(&format!("did you mean --{flag}?")) && !text.contains("similar"),
+                    "{text}"
+                );
+            }
         }
     }
 

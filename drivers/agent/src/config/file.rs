@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use bruit::internal::options::intended_option;
 use bruit::internal::text::decode;
 use toml::Table;
 use toml::de::{DeTable, DeValue};
@@ -144,35 +145,13 @@ impl ConfigFile {
     }
 }
 
-/// Option names of Serf and Consul, each with bruit's equivalent.
-const SERF_AND_CONSUL_OPTIONS: [(&str, &str); 12] = [
-    ("retry_join", "join"),
-    ("start_join", "join"),
-    ("data_dir", "state"),
-    ("snapshot_path", "state"),
-    ("encrypt", "keyring"),
-    ("encrypt_key", "keyring"),
-    ("keyring_file", "keyring"),
-    ("node_name", "name"),
-    ("node", "name"),
-    ("bind_addr", "bind"),
-    ("advertise_addr", "advertise"),
-    ("datacenter", "zone"),
-];
-
 /// Returns the error for an unknown top-level key, with a suggestion if a similar option exists.
 fn unknown_option_error(name: &str) -> String {
     let options = agent_options();
     let sections = ["membership", "broadcast", "store", "quorum", "election", "registers"];
-    let names = options.iter().map(|option| option.name()).chain(sections);
-    let closest = names.map(|known| (strsim::jaro(known, name), known)).max_by(|a, b| a.0.total_cmp(&b.0));
-    let equivalent = SERF_AND_CONSUL_OPTIONS
-        .iter()
-        .find(|(other, _)| *other == name.replace('-', "_"))
-        .map(|(_, known)| *known);
+    let names: Vec<&str> = options.iter().map(|option| option.name()).chain(sections).collect();
 
-    let suggestion =
-        equivalent.or_else(|| closest.filter(|(similarity, _)| *similarity > 0.75).map(|(_, known)| known));
+    let suggestion = intended_option(name, &names);
     let tip = suggestion.map_or_else(String::new, |known| format!(" (did you mean {known}?)"));
     format!("unknown option {name}{tip}; `bruit config --example` lists all options")
 }
