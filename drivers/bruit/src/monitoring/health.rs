@@ -8,6 +8,7 @@ pub mod registers;
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use bruit_core::election::Leadership;
@@ -245,7 +246,7 @@ pub(crate) fn register_archive() -> HealthWarning {
 }
 
 /// The warning that the state directory `dir` has the KV keys of an earlier generation.
-pub(crate) fn kv_archive(dir: &std::path::Path, tag: &str, keys: usize) -> HealthWarning {
+pub(crate) fn kv_archive(dir: &Path, tag: &str, keys: usize) -> HealthWarning {
     let keys = if keys == 1 { "1 key".to_owned() } else { format!("{keys} keys") };
     let dir = shell_word(&dir.to_string_lossy());
     let text = format!(
@@ -253,7 +254,7 @@ pub(crate) fn kv_archive(dir: &std::path::Path, tag: &str, keys: usize) -> Healt
          copy; to restore what this cluster lacks, run `bruit archived --state {dir} --kv {tag} | bruit kv import \
          --if-absent -`; to end this warning, move kv*.{tag}.slot elsewhere"
     );
-    HealthWarning::new(WarningId::KvArchive, crate::base::text::harmless(&text))
+    HealthWarning::new(WarningId::KvArchive, harmless(&text))
 }
 
 /// Quotes a text if a shell would split or expand it.

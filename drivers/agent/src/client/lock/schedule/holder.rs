@@ -23,12 +23,11 @@ use crate::base::failure::Failure;
 use crate::base::label::quoted;
 use crate::cli::ScheduleArgs;
 use crate::client::connection::EXIT_OUTCOME_UNKNOWN;
-use crate::client::kv::unexpected_reply;
 use crate::client::registers::{EXIT_UNAVAILABLE, Session, job_fence};
 use crate::client::schedules::unix_seconds;
+use crate::protocol::Request;
 use crate::protocol::info::InfoView;
 use crate::protocol::registers::FenceView;
-use crate::protocol::{Reply, Request};
 
 pub(super) fn run(schedule: &Schedule, args: &ScheduleArgs, control: Option<PathBuf>) -> Result<(), Failure> {
     let result = ProcessHolder::new(schedule.name(), args, control)
