@@ -386,8 +386,8 @@ pub(crate) enum ClientCommand {
     /// --voters.
     ///
     /// Exit codes: 0 success, 1 rejected (such as not found, conflict or fenced), 2 no agent reachable, 3
-    /// usage error, 4 unavailable, 5 outcome unknown. A failed put or delete can have taken effect only after
-    /// 5.
+    /// usage error, 4 unavailable, 5 outcome unknown, 6 a fenced read, or a lock from another cluster of the
+    /// same name. A failed put or delete can have taken effect only after 5.
     #[command(alias = "registers")]
     Register {
         #[command(subcommand)]
