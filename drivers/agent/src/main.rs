@@ -66,8 +66,14 @@ fn main() -> ExitCode {
         Err(ArgsError::CommandLine(error)) => {
             let args: Vec<_> = std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()).collect();
             let error = tips::with_tip(error, &args);
-            let _ = error.print();
-            if error.use_stderr() { ExitCode::from(cli::usage_code(&args)) } else { ExitCode::SUCCESS }
+            let printed = error.print();
+            if error.use_stderr() {
+                return ExitCode::from(cli::usage_code(&args));
+            }
+
+            // The help and the version are regular output.
+            output::record_write_error(printed);
+            finish(output::flush_output())
         }
     }
 }
@@ -112,7 +118,8 @@ fn run(cli: Cli, options: &ResolvedOptions) -> Result<(), Failure> {
             Ok(())
         }
         CliCommand::Archived { state, registers: Some(tag), .. } => archived::export_registers(&state, &tag),
-        CliCommand::Archived { state, cluster, key, registers: None } => {
+        CliCommand::Archived { state, kv: Some(tag), .. } => archived::export_kv(&state, &tag),
+        CliCommand::Archived { state, cluster, key, registers: None, kv: None } => {
             archived::aside(&state, cluster.as_deref(), key.as_deref(), json)
         }
     }

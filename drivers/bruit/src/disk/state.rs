@@ -23,6 +23,7 @@ use crate::base::path::anchored;
 use crate::disk::directory::{create_private_dir, try_lock};
 use copies::IdentityState;
 use file_system::{FileSystem, Os};
+use kv_archives::KvArchives;
 use locks::{HeldLocks, NoteStatus};
 use register_repair::Repair;
 
@@ -33,6 +34,7 @@ mod copies;
 mod damaged;
 mod file;
 mod file_system;
+mod kv_archives;
 mod locks;
 mod owner;
 mod predecessor;
@@ -242,6 +244,7 @@ pub struct StateDir {
     register_repair: Repair,
     /// Whether the directory had a replaced copy of the registers when it was last listed.
     has_register_archive: AtomicBool,
+    kv_archives: KvArchives,
     fs: Arc<dyn FileSystem>,
     locks: Mutex<HeldLocks>,
     note: NoteStatus,
@@ -275,6 +278,7 @@ impl StateDir {
             ignored: Vec::new(),
             register_repair: Repair::default(),
             has_register_archive: AtomicBool::new(false),
+            kv_archives: KvArchives::default(),
             fs,
             locks: Mutex::new(HeldLocks::new(lock)),
             note: NoteStatus::default(),

@@ -101,6 +101,8 @@ impl Driver {
         warnings.extend(dir.is_some_and(|dir| dir.has_register_archive()).then(health::register_archive));
         warnings
             .extend(dir.is_some_and(|dir| dir.cannot_recognise_copies()).then(health::unrecognised_copies));
+        let archive = dir.and_then(|dir| dir.first_kv_archive());
+        warnings.extend(archive.map(|(path, archive)| health::kv_archive(path, &archive.tag, archive.keys)));
         warnings.extend(self.runtime_blocked_for().map(health::blocked_runtime));
         warnings.extend(self.monitoring.socket_warnings.iter().cloned());
         warnings

@@ -77,6 +77,17 @@ fn one_file_may_have_the_key_and_a_chain_with_the_leaf_last() {
 }
 
 #[test]
+fn a_name_between_the_sections_is_no_marker() {
+    let files = Authority::new().issue(|_| {});
+    let certificate = files.read("tls.crt");
+
+    for name in ["SHOP-BACK-END-CA", "CORP-ENDPOINT-CA", "RE-BEGIN", "FRONT-END CERTIFICATE", "A--END-CA"] {
+        files.write("tls.crt", &format!("issuer=CN={name}\n{certificate}        Subject: CN = {name}\n"));
+        assert_eq!(check(&files), Ok(()), "{name}");
+    }
+}
+
+#[test]
 fn a_section_that_cannot_be_used_is_refused_with_its_cause() {
     let authority = Authority::new();
     let valid = authority.pem();
@@ -86,6 +97,8 @@ fn a_section_that_cannot_be_used_is_refused_with_its_cause() {
         (valid[..200].to_owned(), format!("line {line} has no intact END")),
         (valid.replace("-----BEGIN", "----BEGIN"), "no intact BEGIN".to_owned()),
         (valid.replace("-----", "\u{2014}\u{2013}"), "no intact BEGIN".to_owned()),
+        (valid.replace("-----BEGIN", "BEGIN").replace('\n', ""), "no intact BEGIN".to_owned()),
+        ("-----BEGIN".to_owned(), "no intact BEGIN".to_owned()),
         (format!("#{valid}"), format!("line {line} is commented out")),
         (valid.replace('\n', "\\n"), format!("line {line} is not valid base64")),
         (valid.replace("CERTIFICATE", "X509 CRL"), "revocation list".to_owned()),
@@ -173,12 +186,31 @@ fn the_first_end_in_the_chain_is_reported_with_its_name() {
 }
 
 #[test]
-fn an_expired_ca_causes_a_warning() {
-    let files = Authority::new().issue(|_| {});
-    files.write("ca.crt", &(files.read("ca.crt") + &Authority::with("former", None, expire).pem()));
+fn an_expired_ca_admits_nobody_and_causes_a_warning() {
+    let (current, former) = (Authority::new(), Authority::with("former", None, expire));
+    let files = current.issue(|_| {});
+    files.write("ca.crt", &(current.pem() + &former.pem()));
     let node = start("a", files.transport());
     node.start().expect("starts");
-    assert!(warning(&node, WarningId::CertificateExpiring).contains("still trusted"));
+
+    assert!(answers(&node, &current, Some(&files)));
+    assert!(!answers(&node, &current, Some(&former.issue(|_| {}))));
+    assert!(warning(&node, WarningId::CertificateExpiring).contains("no longer trusted"));
+}
+
+#[test]
+fn a_chain_that_needs_an_invalid_ca_is_refused() {
+    let expired = Authority::with("root", None, expire);
+    let future = Authority::with("root", None, |params| params.not_before = rcgen::date_time_ymd(4000, 1, 1));
+
+    for (root, cause) in [(expired, "has expired on 2001-01-01"), (future, "is not valid yet")] {
+        let files = root.issue(|_| {});
+        for others in [String::new(), Authority::new().pem()] {
+            files.write("ca.crt", &(root.pem() + &others));
+            let error = check(&files).expect_err("refused");
+            assert!(error.contains(&format!("ca.crt: the CA \"CN=root\" {cause}")), "{error}");
+        }
+    }
 }
 
 #[cfg(unix)]

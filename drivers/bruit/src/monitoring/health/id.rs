@@ -118,6 +118,8 @@ pub enum WarningId {
     TransportMigration,
     /// The file system of the state directory has no birth times, so a restored backup would be trusted.
     CopiesUnrecognised,
+    /// The state directory has the archived KV keys of an earlier cluster with this name.
+    KvArchive,
     /// The warning was decoded from the output of another release.
     // Serde needs this variant last, and its released discriminant must not change.
     #[default]
@@ -160,7 +162,7 @@ impl WarningId {
             Self::NearLimit => "capacity",
             Self::ClusterFull => "cluster-full",
             Self::OtherCluster => "cluster",
-            Self::WriteFailed | Self::StateFile | Self::CopiesUnrecognised => "disk",
+            Self::WriteFailed | Self::StateFile | Self::CopiesUnrecognised | Self::KvArchive => "disk",
             Self::MisplacedOption => "options",
             Self::Journal => "journal",
             Self::KeyFileUnusable | Self::KeyFileNotUpdated => "key-file",

@@ -23,12 +23,11 @@ use crate::base::failure::Failure;
 use crate::base::label::quoted;
 use crate::cli::ScheduleArgs;
 use crate::client::connection::EXIT_OUTCOME_UNKNOWN;
-use crate::client::kv::unexpected_reply;
 use crate::client::registers::{EXIT_UNAVAILABLE, Session, job_fence};
 use crate::client::schedules::unix_seconds;
+use crate::protocol::Request;
 use crate::protocol::info::InfoView;
 use crate::protocol::registers::FenceView;
-use crate::protocol::{Reply, Request};
 
 pub(super) fn run(schedule: &Schedule, args: &ScheduleArgs, control: Option<PathBuf>) -> Result<(), Failure> {
     let result = ProcessHolder::new(schedule.name(), args, control)
@@ -38,10 +37,7 @@ pub(super) fn run(schedule: &Schedule, args: &ScheduleArgs, control: Option<Path
 }
 
 fn read_info(control: Option<PathBuf>) -> Result<InfoView, Failure> {
-    let Reply::Info(info) = Session::open(control)?.request(&Request::Info {})? else {
-        return Err(unexpected_reply());
-    };
-    Ok(*info)
+    Session::open(control)?.info()
 }
 
 /// How far the holder has come. It sends each step to `bruit schedule` as one byte, through its standard
