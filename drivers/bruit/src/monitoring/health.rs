@@ -363,10 +363,12 @@ pub fn voters(node: &Node, names: &[String]) -> Option<HealthWarning> {
             }
 
             let roster_voters: Vec<_> = roster_voters.into_iter().map(harmless).collect();
-            let text = format!(
-                "--voters differs from the roster, which takes precedence; the voters are {}",
-                roster_voters.join(", ")
-            );
+            let roster = if quorum.is_copy() {
+                "the roster of a backup, which may be outdated; its"
+            } else {
+                "the roster, which takes precedence; the"
+            };
+            let text = format!("--voters differs from {roster} voters are {}", roster_voters.join(", "));
             (WarningId::VotersDiffer, text)
         }
         FirstRoster::Own(_) | FirstRoster::Other(_) | _ => return None,
@@ -567,12 +569,18 @@ pub fn unconfirmed_remedy(node: &Node) -> String {
         return displaced_remedy(node, member, roster);
     }
 
+    // A list that follows an outdated roster would start a second cluster.
     let list = if node.quorum().matches_named_voters() {
         String::new()
+    } else if node.quorum().is_copy() {
+        "this member's directory is a backup, which may be outdated: give it seeds in the present cluster, and name that \
+         cluster's voters in BRUIT_VOTERS. Then "
+            .to_owned()
     } else {
         let voters = voter_labels(node, |_| true).unwrap_or_default().join(",");
         format!(
-            "this member's list of voters is missing or outdated: restart the voters with BRUIT_VOTERS={voters}. Then "
+            "this member's list of voters is missing or outdated, or its roster is: only if the roster has the present \
+             voters, restart them with BRUIT_VOTERS={voters}. Then "
         )
     };
     format!(

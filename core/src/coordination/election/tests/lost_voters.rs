@@ -450,3 +450,15 @@ fn majority_of_copies_can_be_recovered() {
     lan.run(60_000);
     assert_eq!(lan.leaders().len(), 1);
 }
+
+// Rule E33.
+#[test]
+fn former_voter_with_its_former_list_does_not_overrule_the_voters() {
+    let mut lan = Lan::changed_back();
+    let mut backup = Lan::new(0);
+    backup.stored.clone_from(&lan.stored);
+    lan.restore_copy(4, &backup);
+
+    lan.restart_with_list(&[4], &[1, 2, 4]);
+    assert_eq!((lan.leaders().len(), lan.readiness_of(1)), (0, Readiness::Unconfirmed));
+}

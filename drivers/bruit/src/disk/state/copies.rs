@@ -30,7 +30,8 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 const VOTER_SLOTS: [Slot; 4] = [Slot::Roster, Slot::Ballot, Slot::Lease, Slot::Locks];
 
 /// The small slots that [`distrust_copy`] changes. The repair of the registers stores their marked log.
-const DISTRUSTED_SLOTS: [Slot; 4] = [Slot::Roster, Slot::Locks, Slot::Members, Slot::Founders];
+/// The last two can be the only evidence of the copy, so they follow the others.
+const DISTRUSTED_SLOTS: [Slot; 4] = [Slot::Founders, Slot::Members, Slot::Roster, Slot::Locks];
 
 /// What this process knows about the file `identity`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -64,8 +65,10 @@ impl StateDir {
         };
 
         // A restored file stays older than its birth until it is rewritten, so it counts only against an earlier
-        // identity.
-        let is_restored = |file: FileStatus| file.born > file.modified && file.born > identity.born;
+        // identity. A clock that is set back has a similar effect, but also on the time of the last change.
+        let is_restored = |file: FileStatus| {
+            file.modified < file.born && file.born <= file.changed && identity.born < file.born
+        };
         Ok(self.guarded_files().any(is_restored))
     }
 
@@ -119,13 +122,11 @@ impl StateDir {
             Identity::Inherited | Identity::Unavailable => return Ok(()),
         }
 
-        // A backup that was restored over the running member must stay recognisable.
-        let path = self.identity_path();
-        let Some(identity) = self.fs.status(&path) else { return Ok(()) };
-        let is_intact = self.read(&path)? == Some(encode(identity));
-
+        let Some(identity) = self.fs.status(&self.identity_path()) else { return Ok(()) };
         let is_outdated = self.guarded_files().any(|file| file.modified >= identity.born);
-        if is_intact && is_outdated { self.renew_identity() } else { Ok(()) }
+
+        // A backup that was restored over the running member must stay recognisable.
+        if is_outdated && !self.is_copy()? { self.renew_identity() } else { Ok(()) }
     }
 
     /// Makes this directory the original. Call it only once the distrust of a copy is on disk. After a failure or a

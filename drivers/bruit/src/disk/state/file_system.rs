@@ -49,6 +49,8 @@ pub(super) struct FileStatus {
     pub(super) inode: u64,
     pub(super) born: Duration,
     pub(super) modified: Duration,
+    /// The last change of the content or the metadata. No program can set it.
+    pub(super) changed: Duration,
 }
 
 /// A file that is open for writing.
@@ -89,7 +91,7 @@ impl FileSystem for Os {
     fn status(&self, path: &Path) -> Option<FileStatus> {
         use rustix::fs::{AtFlags, CWD, StatxFlags, StatxTimestamp, statx};
 
-        let wanted = StatxFlags::INO | StatxFlags::BTIME | StatxFlags::MTIME;
+        let wanted = StatxFlags::INO | StatxFlags::BTIME | StatxFlags::MTIME | StatxFlags::CTIME;
         let status = statx(CWD, path, AtFlags::empty(), wanted).ok()?;
         let time = |time: StatxTimestamp| Duration::new(time.tv_sec.try_into().unwrap_or(0), time.tv_nsec);
 
@@ -100,16 +102,20 @@ impl FileSystem for Os {
             inode: status.stx_ino,
             born: time(status.stx_btime),
             modified: time(status.stx_mtime),
+            changed: time(status.stx_ctime),
         })
     }
 
     #[cfg(all(unix, not(target_os = "linux")))]
     fn status(&self, path: &Path) -> Option<FileStatus> {
+        use std::os::unix::fs::MetadataExt;
+
         let metadata = fs::metadata(path).ok()?;
         Some(FileStatus {
-            inode: std::os::unix::fs::MetadataExt::ino(&metadata),
+            inode: metadata.ino(),
             born: metadata.created().ok()?.duration_since(std::time::UNIX_EPOCH).ok()?,
             modified: metadata.modified().ok()?.duration_since(std::time::UNIX_EPOCH).unwrap_or_default(),
+            changed: Duration::new(metadata.ctime().try_into().ok()?, metadata.ctime_nsec().try_into().ok()?),
         })
     }
 

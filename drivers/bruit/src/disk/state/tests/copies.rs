@@ -171,3 +171,15 @@ fn only_a_file_system_without_birth_times_is_reported() {
     assert!(is_reported(without.expect("it opens")));
     assert!(!is_reported(open_as(dir.path(), "a")));
 }
+
+#[test]
+fn file_that_is_restored_under_a_running_member_marks_a_copy() {
+    let dir = used_directory();
+    let mut state = open_as(dir.path(), "a");
+    state.take_over("orders", "a").expect("the directory is usable");
+
+    state.write(Slot::Ballot, &[0; 8]).expect("written");
+    restore_file(&dir.path().join(Slot::Ballot.file_name()));
+    state.close();
+    assert_eq!(verdict(dir.path()), (false, true));
+}
