@@ -34,7 +34,7 @@ pub struct Register {
 
 /// A fencing token, with the lock that it belongs to.
 ///
-/// The registers record the highest token of each lock, and refuse requests with a lower one.
+/// The registers refuse a token once its lock has a later holder.
 #[doc(alias = "fencing token")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -165,8 +165,8 @@ impl RegisterRequest {
         self
     }
 
-    /// Makes the request fail if the registers have recorded a higher token of the same lock. Otherwise the
-    /// request records its token, even if it is a read or its precondition fails.
+    /// Makes the request fail if the leader or the registers know a higher token of the same lock. Otherwise
+    /// the request records its token, even if it is a read or its precondition fails.
     #[must_use]
     pub const fn fenced(mut self, fence: Fence) -> Self {
         self.fence = Some(fence);
@@ -277,7 +277,7 @@ pub enum RegisterError {
         /// The key's current version, or `None` if it has no value.
         version: Option<Version>,
     },
-    /// A later holder of the lock has used the registers. Stop the work under the lock. If this member still
+    /// The lock has a later holder. Stop the work under the lock. If this member still
     /// holds the lock with the refused token, it loses the lock.
     Fenced {
         /// The lowest token that the registers still accept.
@@ -302,7 +302,7 @@ impl RegisterError {
             }
             Self::Conflict { version: None } => "conflict: the register has no value".into(),
             Self::Fenced { by } => alloc::format!(
-                "fenced: a later holder of the lock has used token {by}; stop the work under this lock"
+                "fenced: the lock has a later holder, with token {by}; stop the work under this lock"
             ),
             Self::Rejected(rejected) => rejected.describe(name_of),
             Self::Unavailable(state) => alloc::format!("registers unavailable: {}", state.describe(name_of)),

@@ -373,7 +373,7 @@ class Agent:
                 wait_ms = max(round((deadline - time.monotonic()) * 1000), 1)
 
     def registers(self, fence: Lock | None = None) -> "Registers":
-        """Returns the registers. With a lock, requests fail as `fenced` once a later holder has used them."""
+        """Returns the registers. With a lock, requests fail as `fenced` once the lock has a later holder."""
         return Registers(self, fence)
 
 

@@ -220,7 +220,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["I5"],
         patches: &[(
             "core/src/coordination/registers/term.rs",
-            "if !sessions.uncommitted.is_empty() {",
+            "if !sessions.uncommitted.is_empty() || self.rounds.unsent_entries() > 0 {",
             "if self.rounds.unsent_bytes == 0 { sessions.release_results(env); } else {",
         )],
         by: By::Unit(
@@ -333,6 +333,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "if !changes.is_empty() && !matches!(outcome, Outcome::Value(_)) {",
         )],
         by: RANDOM_RUNS,
+    },
+    Mutant {
+        name: "a-grant-raises-no-fence",
+        checks: &["CR8"],
+        patches: &[("core/src/coordination/locks/holders.rs", "self.new.push(Fence { lock, token });", "")],
+        by: By::SmallSweep,
     },
     Mutant {
         name: "a-leader-with-a-full-disk-stays",

@@ -113,7 +113,7 @@ impl Table {
     }
 
     pub(super) fn highest_token(&self) -> u64 {
-        self.fences.range(..Fence::TABLE_ID).map(|(_, fence)| fence.token).fold(self.evicted_token, u64::max)
+        self.fences().map(|fence| fence.token).fold(self.evicted_token, u64::max)
     }
 
     /// Returns whether this copy evidently has changes that `next`, a copy with a later stamp, lacks. They
@@ -211,13 +211,33 @@ impl Table {
             return Err(Outcome::UnissuedToken(fence.token));
         }
 
-        // The tokens of locks exceed that of their lease, so evicting them must not fence the current leader.
-        let stored = self.fences.get(&fence.lock).map(|stored| stored.token);
-        let lowest_unrecorded = if is_leader { self.evicted_token.min(lease) } else { self.evicted_token };
-        let lowest_allowed = stored.unwrap_or(lowest_unrecorded);
+        let lowest_allowed = self.lowest_token(fence.lock, lease);
         if fence.token < lowest_allowed {
             return Err(Outcome::Fenced(lowest_allowed));
         }
+        Ok(self.record_fence(fence, env))
+    }
+
+    /// Returns the token that the table has stored for a lock.
+    pub(super) fn fence(&self, lock: u64) -> Option<u64> {
+        self.fences.get(&lock).map(|stored| stored.token)
+    }
+
+    pub(super) fn fences(&self) -> impl Iterator<Item = Fence> {
+        self.fences.range(..Fence::TABLE_ID).map(|(&lock, stored)| Fence { lock, token: stored.token })
+    }
+
+    /// Returns the lowest token that the table accepts for a lock.
+    pub(super) fn lowest_token(&self, lock: u64, lease: u64) -> u64 {
+        // The tokens of locks exceed that of their lease, so evicting them must not fence the current leader.
+        let unrecorded =
+            if lock == Fence::LEADER { self.evicted_token.min(lease) } else { self.evicted_token };
+        self.fence(lock).unwrap_or(unrecorded)
+    }
+
+    /// Returns the changes that store a token which the table accepts.
+    pub(super) fn record_fence(&self, fence: Fence, env: &Env<'_>) -> Vec<Change> {
+        let stored = self.fence(fence.lock);
 
         let mut changes = Vec::new();
         if stored.is_none() && self.fences.len() >= env.limits.fences {
@@ -226,14 +246,14 @@ impl Table {
         if stored != Some(fence.token) {
             changes.push(Change::Fence(fence));
         }
-        Ok(changes)
+        changes
     }
 
     /// Returns the least recently used fence of a named lock, preferably of one that nobody holds.
     fn fence_to_evict(&self, env: &Env<'_>) -> Option<u64> {
-        let held = env.directory.held_locks();
+        let is_held = |lock: u64| env.directory.holder_token(lock).is_some();
         let named = self.fences.range(Fence::LEADER + 1..Fence::TABLE_ID);
-        named.min_by_key(|(lock, stored)| (held.contains(lock), stored.used_at)).map(|(lock, _)| *lock)
+        named.min_by_key(|(lock, stored)| (is_held(**lock), stored.used_at)).map(|(lock, _)| *lock)
     }
 
     /// Checks all conditions of a write against the current state.

@@ -83,7 +83,7 @@ impl Tickets {
         self.datagram(([127, 0, 0, 1], 9).into(), CLIENT_PORT, &bytes, cx);
     }
 
-    /// Starts the next register request of a counter. The fence makes it fail once a later owner has read the counter.
+    /// Starts the next register request of a counter. The fence makes it fail once the shard has a later owner.
     fn serve(&mut self, shard: u16, cx: &mut Context<'_>) {
         let Some(fence) = cx.shard_fence(SET, shard) else { return };
         if self.pending.contains_key(&shard) {

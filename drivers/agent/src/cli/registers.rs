@@ -11,7 +11,7 @@ use super::values::{key, version};
 /// Whether a request carries a fencing token.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct FenceArgs {
-    /// Fail if a later holder of the lock has used the registers, and stop earlier holders from using them.
+    /// Fail if the lock has a later holder, and stop earlier holders from using the registers.
     ///
     /// This is the default under `bruit lock`, which sets `BRUIT_LOCK` and `BRUIT_TOKEN`, for requests to the
     /// agent that granted the lock. --fenced=false opts out. A fenced read that is refused exits with 6.

@@ -362,7 +362,7 @@ macro_rules! singleton_methods {
         /// Returns a handle to the registers that is fenced with this task's token.
         ///
         /// Read the checkpoint through it first: from then on, earlier holders cannot write. The handle keeps
-        /// working while the task finishes, until the next holder has used the registers.
+        /// working while the task finishes, until the lock has a later holder.
         #[must_use]
         pub fn registers(&self) -> Registers {
             Registers::new(self.inner.registers())

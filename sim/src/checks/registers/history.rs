@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bruit_core::registers::{Fence, RegisterError, RegisterOp, RegisterRequest, RegisterResponse};
 use bruit_core::{Expect, Version};
 
+use super::grants::Grants;
 use super::operation::{Completion, EventNumber, Operation};
 
 /// The position of the empty table.
@@ -64,6 +65,10 @@ pub(super) struct History<'a> {
     fenced_writes: BTreeMap<(u64, u64), Version>,
     /// When each token and lock was first submitted in a request that may have recorded it.
     submitted_fences: BTreeMap<(u64, u64), EventNumber>,
+    /// Each refusing token, with the lock of the request, that a leader may have issued for that lock.
+    later_holders: BTreeSet<(u64, u64)>,
+    /// The refusing tokens that a leader may have issued for any lock.
+    issued_tokens: BTreeSet<u64>,
     may_evict_fences: bool,
 }
 
@@ -73,6 +78,7 @@ impl<'a> History<'a> {
         operations: &'a [Operation],
         results: BTreeMap<usize, &'a Completion>,
         start: EventNumber,
+        grants: &Grants,
         fences_max: usize,
     ) -> Result<(), Anomaly> {
         let mut history = Self { operations, results, ..Self::default() };
@@ -81,7 +87,7 @@ impl<'a> History<'a> {
 
         // The writes that preceded an inherited value are unknown, so its condition cannot be checked.
         history.versions.retain(|index, _| operations[*index].invoked > start);
-        history.collect_fences(fences_max);
+        history.collect_fences(grants, fences_max);
         history.check_order()
     }
 
@@ -184,7 +190,7 @@ impl<'a> History<'a> {
         }
     }
 
-    fn collect_fences(&mut self, fences_max: usize) {
+    fn collect_fences(&mut self, grants: &Grants, fences_max: usize) {
         let mut locks = BTreeSet::new();
 
         for (index, operation) in self.operations.iter().enumerate() {
@@ -192,6 +198,14 @@ impl<'a> History<'a> {
             if operation.may_have_recorded_fence() {
                 locks.insert(lock);
                 self.submitted_fences.entry((token, lock)).or_insert(operation.invoked);
+            }
+            if let Some(Err(RegisterError::Fenced { by })) = operation.result() {
+                // The leader stores the token of the later holder.
+                if grants.may_include(lock, *by) {
+                    locks.insert(lock);
+                    self.later_holders.insert((*by, lock));
+                }
+                self.issued_tokens.extend(grants.may_include_any(*by).then_some(*by));
             }
             if let Some(version) = self.versions.get(&index) {
                 let latest = self.fenced_writes.entry((lock, token)).or_insert(START);
@@ -327,7 +341,7 @@ impl<'a> History<'a> {
                 seen.insert(key, *version);
             }
             Err(RegisterError::Fenced { by }) if !self.may_refuse(request.fence, *by, completion.event) => {
-                return Err(format!("it was fenced by token {by}, which no later holder had used"));
+                return Err(format!("it was fenced by token {by}, which no later holder had"));
             }
             _ => {}
         }
@@ -382,6 +396,11 @@ impl<'a> History<'a> {
     /// I9).
     fn may_refuse(&self, fence: Option<Fence>, by: u64, before: EventNumber) -> bool {
         let Some(fence) = fence.filter(|fence| fence.token < by) else { return false };
+        if self.later_holders.contains(&(by, fence.lock))
+            || self.may_evict_fences && self.issued_tokens.contains(&by)
+        {
+            return true;
+        }
 
         // For the leader's fence, an evicted token is capped at the current leader's token.
         let is_capped = self.may_evict_fences && fence.lock == Fence::leader(by).lock;

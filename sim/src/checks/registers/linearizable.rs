@@ -9,6 +9,7 @@ use bruit_core::registers::{RegisterError, RegisterOp, RegisterRequest, Register
 use bruit_core::{Answer, Command, Expect, Node, Notice};
 
 use super::data_loss::{DataLoss, forks_table};
+use super::grants::Grants;
 use super::history::{Anomaly, History};
 use super::operation::{Completion, EventNumber, Operation, RegisterResult, is_committed};
 use crate::base::Index;
@@ -37,6 +38,7 @@ pub(crate) struct Linearizable {
     unsettled: BTreeMap<(Index, u64), Vec<usize>>,
     /// The indices of the requests that have a timeout of their own, in ascending order.
     timed: Vec<usize>,
+    grants: Grants,
     data_loss: DataLoss,
     interruptions: Vec<Interruption>,
     has_stopped_recording: bool,
@@ -185,7 +187,7 @@ impl Linearizable {
         // The id of the table takes the place of one fence.
         let fences_max = if self.has_tiny_limits { TINY_FENCES } else { FENCES_MAX - 1 };
         histories.into_iter().try_for_each(|((start, _), results)| {
-            History::check(&operations, results, start, fences_max)
+            History::check(&operations, results, start, &self.grants, fences_max)
                 .map_err(|anomaly| self.violation(anomaly, cx))
         })
     }
@@ -215,6 +217,10 @@ fn narrow_to_conflict(request: &mut RegisterRequest, failed_key: Option<&str>, a
 
 impl Check<CheckContext<'_>> for Linearizable {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        // A grant can arrive after the refusal that it explains.
+        if let Happening::Notice { notice, .. } = event {
+            self.grants.on_notice(notice);
+        }
         if self.has_stopped_recording {
             return Ok(());
         }
@@ -291,6 +297,9 @@ impl Check<CheckContext<'_>> for Linearizable {
 #[cfg(test)]
 mod tests {
     use bruit_core::Write;
+    use bruit_core::election::Leadership;
+    use bruit_core::limits::LOCK_TOKENS;
+    use bruit_core::locks::LockState;
     use bruit_core::registers::{Fence, Recovery, RegisterState};
 
     use super::*;
@@ -476,6 +485,24 @@ mod tests {
         };
         after_locks(TINY_FENCES).assert_violation("no later holder");
         after_locks(TINY_FENCES + 1).assert_passes();
+    }
+
+    #[test]
+    fn only_a_grant_of_its_own_lock_refuses_a_request() {
+        let by = LOCK_TOKENS + 2;
+        let after_grant = |name: Option<&str>| {
+            let mut history = history();
+            history.notices(1, &Notice::Leadership(Leadership::Leading { token: LOCK_TOKENS }));
+            history.calls(0, get().fenced(Fence::lock("x", by - 1)), Err(RegisterError::Fenced { by }));
+            if let Some(name) = name {
+                history.notices(1, &Notice::Lock { name: name.into(), state: LockState::Held { token: by } });
+            }
+            history.ends();
+            history
+        };
+        after_grant(Some("x")).assert_passes();
+        after_grant(None).assert_passes();
+        after_grant(Some("y")).assert_violation("no later holder");
     }
 
     #[test]

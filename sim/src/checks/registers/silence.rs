@@ -18,13 +18,23 @@ const SETTLE_TIMEOUTS: u32 = 3;
 /// Checks that unused and idle registers are silent (CR4). The check runs at each datagram and disk write.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RegisterSilence {
-    /// The latest request, result or change of the leader. `None` until the first request.
+    /// The latest request, result, raised fence or change of the leader. `None` until the first request.
     last_work: Option<Time>,
     /// The watched prefixes of each process. A watch asks the leader even while nothing changes.
     watches: BTreeSet<(Index, String)>,
+    /// The tokens that have been the highest fence of a copy.
+    highest_fences: BTreeSet<u64>,
 }
 
 impl RegisterSilence {
+    /// Counts a new fence as work. A grant raises it even if no member ever learns of that grant (rule I9).
+    fn observe_fences(&mut self, node: Index, cx: &CheckContext<'_>) {
+        let highest = cx.node(node).and_then(|node| node.registers().fences().map(|fence| fence.token).max());
+        if highest.is_some_and(|token| self.highest_fences.insert(token)) {
+            self.last_work = self.last_work.and(Some(cx.at));
+        }
+    }
+
     /// Checks one output of a process. `is_for_registers` is evaluated only if the registers may be idle.
     fn check(
         &self,
@@ -69,11 +79,13 @@ impl Check<CheckContext<'_>> for RegisterSilence {
                 self.last_work = self.last_work.and(Some(cx.at));
             }
             Happening::Storing { node, slot: Slot::Registers | Slot::RegistersLog, .. } => {
+                self.observe_fences(node, cx);
                 return self.check(node, || true, cx);
             }
             Happening::Sent { from, bytes, port: BRUIT_PORT, .. }
                 if cx.config.election.mode == ElectionMode::Lease =>
             {
+                self.observe_fences(from, cx);
                 return self.check(from, || has_register_messages(bytes, &cx.config.cluster), cx);
             }
             _ => {}

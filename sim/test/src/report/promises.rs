@@ -1,6 +1,6 @@
 //! What each built-in check of `bruit-sim` promises. A report shows this beside the id of the check.
 
-const PROMISES: [(&str, &str); 83] = [
+const PROMISES: [(&str, &str); 84] = [
     ("CS2", "every datagram is accounted for"),
     ("CS3", "no datagram arrives too early"),
     ("CS5", "a stopped process does nothing"),
@@ -79,6 +79,7 @@ const PROMISES: [(&str, &str); 83] = [
     ("CR5", "no register copy is erased silently"),
     ("CR6", "only a fault requires a recovery"),
     ("CR7", "a removal leaves working voters"),
+    ("CR8", "a replaced holder cannot write"),
     ("CF1", "encrypted members send no plaintext"),
     ("CF2", "encryption keys never leak"),
     ("CF3", "a new key reaches all members"),

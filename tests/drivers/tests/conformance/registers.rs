@@ -198,7 +198,7 @@ fn a_fenced_read_with_an_unknown_outcome_is_repeated_under_the_next_leader() {
     call!(nodes[0], put("k", "v")).expect("written");
     nodes.sort_by_key(|node| on_either!(node, bruit => bruit.token()));
     let [follower, _other, leader] = nodes;
-    let fence = Fence::leader(on_either!(&leader, bruit => bruit.token()).expect("a leader"));
+    let fence = Fence::lock("job", on_either!(&leader, bruit => bruit.token()).expect("a leader"));
 
     // After this read, the follower sends its next request to the same leader without asking first.
     call!(follower, get("k")).expect("read");
@@ -212,7 +212,6 @@ fn only_the_latest_holder_of_a_lock_can_write_through_it() {
     let earlier = bruit.acquire("job", TIMEOUT).expect("acquired").registers();
     let holder = bruit.acquire("job", TIMEOUT).expect("acquired");
     let waiting = bruit.lock("job").expect("queued").registers();
-    assert_eq!(holder.registers().get("k"), Ok(None));
 
     for registers in [earlier, waiting] {
         let error = registers.put("k", "stale").expect_err("fenced");

@@ -38,6 +38,19 @@ impl Cluster {
         panic!("the lock is not granted");
     }
 
+    /// Lets member 4 acquire and release a lock, and returns its token.
+    fn acquire_and_release(&mut self, lock: &str) -> u64 {
+        let token = self.acquire(4, lock);
+        self.lan.command(4, Command::Unlock(lock.into()));
+        self.lan.run(100);
+        token
+    }
+
+    fn stored_fence(&self, id: u64, lock: &str) -> Option<u64> {
+        let mut fences = self.lan.nodes[&id].registers().fences();
+        fences.find(|fence| *fence == Fence::lock(lock, fence.token)).map(|fence| fence.token)
+    }
+
     /// Runs more jobs, each under its own lock, than the table has fences.
     fn evict_fences(&mut self) {
         for number in 0..8 {
@@ -59,6 +72,112 @@ fn fenced_read_blocks_earlier_holders_of_the_same_lock() {
     assert_eq!(cluster.value(), "first");
     assert!(cluster.request(fenced_put("job", 8)).is_ok());
     assert!(cluster.request(fenced_put("other job", 7)).is_ok());
+}
+
+// Rule I9.
+#[test]
+fn grant_raises_the_stored_fence_without_a_request_of_the_new_holder() {
+    for holder in [4, 3] {
+        let mut cluster = Cluster::new();
+        let earlier = cluster.acquire_and_release("job");
+        assert!(cluster.request(fenced_put("job", earlier)).is_ok());
+
+        let later = cluster.acquire(holder, "job");
+        cluster.lan.command(holder, Command::Unlock("job".into()));
+        cluster.lan.run(100);
+        cluster.crash(3);
+        cluster.lan.run(25_000);
+
+        assert_eq!(cluster.request(fenced_put("job", earlier)), Err(RegisterError::Fenced { by: later }));
+    }
+}
+
+// Rule I9.
+#[test]
+fn first_fence_of_a_held_lock_is_that_of_its_holder() {
+    let mut cluster = Cluster::new();
+    let earlier = cluster.acquire_and_release("job");
+    let later = cluster.acquire(1, "job");
+    assert_eq!(cluster.stored_fence(3, "job"), None, "a lock without fenced requests costs no write");
+
+    assert_eq!(cluster.request(fenced_put("job", earlier)), Err(RegisterError::Fenced { by: later }));
+    cluster.lan.command(1, Command::Unlock("job".into()));
+    cluster.lan.run(100);
+    assert_eq!(cluster.request(fenced_put("job", earlier)), Err(RegisterError::Fenced { by: later }));
+}
+
+// Rule I9.
+#[test]
+fn first_claim_raises_a_fence_that_the_previous_leader_has_not_stored() {
+    let mut cluster = Cluster::new();
+    let earlier = cluster.acquire_and_release("job");
+    assert!(cluster.request(fenced_put("job", earlier)).is_ok());
+
+    let writes = cluster.lan.stored.len();
+    let later = cluster.acquire(4, "job");
+    cluster.roll_back_registers(&[1, 2, 3], writes);
+    for id in [1, 2, 3] {
+        cluster.start(id, |node| node);
+    }
+    assert_eq!(cluster.stored_fence(3, "job"), Some(earlier));
+    cluster.lan.run(25_000);
+
+    assert_eq!(cluster.stored_fence(1, "job"), Some(later));
+}
+
+// Rule I9.
+#[test]
+fn new_leader_refuses_the_token_of_its_predecessor() {
+    let mut cluster = Cluster::new();
+    let earlier = RegisterRequest::put("key", "late").fenced(Fence::leader(cluster.lease()));
+    cluster.lan.command(3, Command::Resign);
+    cluster.lan.run(5_000);
+
+    assert_eq!(cluster.request(earlier), Err(RegisterError::Fenced { by: cluster.lease() }));
+}
+
+// Rules I9 and E34.
+#[test]
+fn raised_fence_does_not_depose_its_leader_in_the_next_term() {
+    let mut cluster = Cluster::with_few_fences();
+    let earlier = cluster.acquire_and_release("job");
+    assert!(cluster.request(fenced_put("job", earlier)).is_ok());
+    cluster.acquire(4, "job");
+
+    let lease = cluster.lease();
+    let first = cluster.put("first term");
+
+    // The results fill the table of the sessions, which ends the term.
+    for number in 0..60 {
+        cluster.submit(1 + number % 4, Command::Register(RegisterRequest::put(number.to_string(), "")));
+    }
+    cluster.lan.run(15_000);
+
+    assert!(cluster.put("next term").epoch > first.epoch);
+    assert_eq!(cluster.lease(), lease);
+}
+
+// Rule I9.
+#[test]
+fn many_grants_share_their_entries() {
+    let mut cluster = Cluster::new();
+    let locks: Vec<String> = (0..60).map(|number| format!("shard {number}")).collect();
+    for lock in &locks {
+        cluster.submit(4, Command::Register(fenced_put(lock, 1)));
+    }
+    cluster.lan.run(1_000);
+
+    let before = cluster.put("before");
+    for lock in &locks {
+        cluster.lan.command(4, Command::Lock(lock.clone()));
+    }
+    cluster.acquire(4, "last");
+    let after = cluster.put("after");
+
+    for lock in &locks {
+        assert_eq!(cluster.stored_fence(1, lock), cluster.token(4, lock), "{lock}");
+    }
+    assert!(after.number - before.number < 30, "{before} to {after}");
 }
 
 // Rule I9.

@@ -81,10 +81,6 @@ impl Directory for ClusterView {
     fn last_token(&self, _: u64) -> u64 {
         u64::MAX
     }
-
-    fn held_locks(&self) -> BTreeSet<u64> {
-        BTreeSet::new()
-    }
 }
 
 #[derive(Default)]

@@ -2,7 +2,6 @@
 //! voter (rule I13).
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 use std::vec::Vec;
 
 use crate::api::action::Notice;
@@ -62,10 +61,6 @@ impl Directory for AllLive {
 
     fn last_token(&self, lease: u64) -> u64 {
         lease
-    }
-
-    fn held_locks(&self) -> BTreeSet<u64> {
-        BTreeSet::new()
     }
 }
 

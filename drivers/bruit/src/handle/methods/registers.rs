@@ -7,8 +7,8 @@
 /// must be in scope, and so must the types in the signatures.
 macro_rules! register_methods {
     ($($async:tt $await:tt)?) => {
-        /// Returns a handle whose requests fail once the registers have recorded a higher token of the same
-        /// lock. Each request records its token, so even a read stops all earlier holders from writing.
+        /// Returns a handle whose requests fail once the leader or the registers know a higher token of the
+        /// same lock. Each request records its token, so even a read stops all earlier holders from writing.
         ///
         /// [`Lock::registers`](super::Lock::registers) and [`Shard::registers`](super::Shard::registers)
         /// choose the fence for you. Requests without a fence are never checked.
@@ -306,7 +306,7 @@ macro_rules! register_methods {
         /// | [Kind](RegisterError::kind) | Cause |
         /// |---|---|
         /// | [`Conflict`](RegisterErrorKind::Conflict) | The condition of a write does not hold. |
-        /// | [`Fenced`](RegisterErrorKind::Fenced) | A later holder of the lock has used the registers. |
+        /// | [`Fenced`](RegisterErrorKind::Fenced) | The lock has a later holder. |
         /// | [`Rejected`](RegisterErrorKind::Rejected) | A limit, no voters, or a stopped node. |
         /// | [`Unavailable`](RegisterErrorKind::Unavailable) | A timeout or an overload, without any effect. |
         /// | [`Unknown`](RegisterErrorKind::Unknown) | **The request may have taken effect.** Read the key. |
