@@ -91,6 +91,7 @@ const COVERAGE: &[(&str, Coverage)] = &[
     ("REGISTER_CAPACITY_MAX", Test("busy_member_gets_enlarged_rounds_and_more_capacity")),
     ("registers.quota_bytes", Test("full_table_refuses_only_writes_that_need_more_space")),
     ("REGISTERS_QUOTA_MAX", Test("register_quota_above_its_limit_is_refused")),
+    ("REGISTERS_RESERVE_BYTES", Test("new_schedules_leave_room_for_the_results_of_the_others")),
     ("FENCES_MAX", Test("stale_token_is_refused_after_its_fence_is_evicted")),
     ("REPLICAS_MAX", Test("sixteenth_voter_is_refused_while_registers_are_in_use")),
     ("CHANGES_MAX", Test("a_watcher_that_lags_by_more_than_the_limit_must_resync")),

@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 use super::codec::{Codec, codec};
 use super::env::Env;
 use super::message::{Change, Digest, Entry, Outcome, ReplicaSet, Stamp, are_valid_sets};
+use super::quota::TABLE_BYTES_MAX;
 use crate::api::register::{Fence, Register, RegisterOp, RegisterRequest};
 use crate::base::id::Version;
-use crate::base::limits::{FENCES_MAX, LOCK_TOKENS, REGISTER_BYTES_MAX, REGISTERS_QUOTA_MAX};
+use crate::base::limits::{FENCES_MAX, LOCK_TOKENS, REGISTER_BYTES_MAX};
 use crate::wire::Reader;
 
 /// The overhead in bytes that each register counts towards the quota.
@@ -35,7 +36,7 @@ pub(super) struct Table {
     /// The highest token of any evicted fence. A lock without a fence needs at least this token.
     evicted_token: u64,
     fences: BTreeMap<u64, StoredFence>,
-    /// The size of the rows, as counted against the quota.
+    /// The size of the rows, as counted against the quota and the reserve.
     bytes: usize,
     rows: BTreeMap<String, Register>,
 }
@@ -43,7 +44,7 @@ pub(super) struct Table {
 codec!(struct StoredFence { token, used_at });
 codec!(struct Table { origin, stamp, sets, evicted_token, fences, bytes, rows });
 
-fn row_bytes(key: &str, value: Option<&[u8]>) -> usize {
+pub(super) fn row_bytes(key: &str, value: Option<&[u8]>) -> usize {
     value.map_or(0, |value| ROW_BYTES + key.len() + value.len())
 }
 
@@ -86,7 +87,7 @@ impl Table {
 
     /// Returns whether the table is larger than any correct leader would make it.
     pub(super) fn is_oversized(&self) -> bool {
-        self.bytes > REGISTERS_QUOTA_MAX as usize || self.fences.len() > FENCES_MAX
+        self.bytes > TABLE_BYTES_MAX || self.fences.len() > FENCES_MAX
     }
 
     /// Returns whether a decoded table is consistent.
@@ -193,7 +194,7 @@ impl Table {
         }
     }
 
-    fn stored_bytes(&self, key: &str) -> usize {
+    pub(super) fn stored_bytes(&self, key: &str) -> usize {
         row_bytes(key, self.rows.get(key).map(|row| row.value.as_slice()))
     }
 
@@ -272,19 +273,6 @@ impl Table {
         Ok(())
     }
 
-    /// Checks the size of the table after these changes, which have distinct keys.
-    pub(super) fn check_quota(&self, rows: &[Change], quota: usize) -> Result<(), Outcome> {
-        let mut bytes = self.bytes;
-        for change in rows {
-            if let Change::Row { key, value } = change {
-                bytes = bytes - self.stored_bytes(key) + row_bytes(key, value.as_deref());
-            }
-        }
-
-        // A write that needs no more space is allowed even if the quota was lowered below the table's size.
-        if bytes > quota.max(self.bytes) { Err(Outcome::OverQuota { bytes, max: quota }) } else { Ok(()) }
-    }
-
     pub(super) fn get(&self, key: &str) -> Option<&Register> {
         self.rows.get(key)
     }
@@ -292,6 +280,10 @@ impl Table {
     fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = (&String, &Register)> {
         let rows = self.rows.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
         rows.take_while(move |(key, _)| key.starts_with(prefix))
+    }
+
+    pub(super) fn bytes_with_prefix(&self, prefix: &str) -> usize {
+        self.with_prefix(prefix).map(|(key, row)| row_bytes(key, Some(&row.value))).sum()
     }
 
     pub(super) fn digest(&self, prefix: &str) -> Digest {

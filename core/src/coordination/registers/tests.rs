@@ -14,6 +14,7 @@ mod large;
 mod model;
 mod overload;
 mod prior_use;
+mod quota;
 mod random;
 mod requests;
 mod retries;

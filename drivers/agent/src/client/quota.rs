@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use bruit::core::registers::{bytes_against_quota, is_record};
+
 use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
 use crate::protocol::maps::WriteView;
@@ -27,6 +29,18 @@ impl Target {
         self.entry_bytes(&write.key, write.value.as_ref())
     }
 
+    /// Returns how much of these entries, each with its size, counts against the quota.
+    fn bytes_against_quota(self, sizes: &BTreeMap<String, usize>) -> usize {
+        let bytes = sizes.values().sum();
+        match self {
+            Self::Kv => bytes,
+            Self::Registers => {
+                let records = sizes.iter().filter(|(key, _)| is_record(key));
+                bytes_against_quota(bytes, records.map(|(_, size)| size).sum())
+            }
+        }
+    }
+
     pub(super) const fn setting(self) -> &'static str {
         match self {
             Self::Kv => "store.quota_bytes",
@@ -50,10 +64,9 @@ impl Quota {
         writes: Vec<WriteView>,
         stored: impl Iterator<Item = (&'a str, Option<&'a Bytes>)>,
     ) -> Result<[Vec<WriteView>; 2], Failure> {
-        let sizes: BTreeMap<_, _> =
-            stored.map(|(key, value)| (key, self.target.entry_bytes(key, value))).collect();
-        let before: usize = sizes.values().sum();
-        let mut after = before;
+        let mut sizes: BTreeMap<_, _> =
+            stored.map(|(key, value)| (key.to_owned(), self.target.entry_bytes(key, value))).collect();
+        let before = self.target.bytes_against_quota(&sizes);
         let mut fitting = Vec::new();
         let mut growing = Vec::new();
 
@@ -62,11 +75,12 @@ impl Quota {
             let is_skipped = write.expect.is_some() && old > 0;
             let new = if is_skipped { old } else { self.target.write_bytes(&write) };
 
-            after = after + new - old;
+            sizes.insert(write.key.clone(), new);
             if new > old { growing.push(write) } else { fitting.push(write) }
         }
 
         // A store that is already over its quota still accepts writes that need no more space.
+        let after = self.target.bytes_against_quota(&sizes);
         if after > self.bytes && !growing.is_empty() {
             return Err(Failure::Refused(format!(
                 "import too large: the {before} stored bytes would become {after}, and {} is {}; nothing was \
@@ -76,5 +90,26 @@ impl Quota {
             )));
         }
         Ok([fitting, growing])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backup_of_full_registers_fits_with_its_schedules() {
+        let write = |key: &str| WriteView {
+            key: key.to_owned(),
+            value: None,
+            ttl_ms: None,
+            expect: None,
+            if_changed: false,
+        };
+        let quota = Quota { target: Target::Registers, bytes: Target::Registers.write_bytes(&write("data")) };
+        let fits = |other| quota.plan(vec![write("data"), write(other)], std::iter::empty()).is_ok();
+
+        assert!(fits("bruit.schedule/job"));
+        assert!(!fits("bruit.other/job"));
     }
 }

@@ -6,7 +6,9 @@ mod write;
 
 use std::path::{Path, PathBuf};
 
-use bruit::core::limits::{REGISTER_BYTES_MAX, REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX};
+use bruit::core::limits::{
+    REGISTER_BYTES_MAX, REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX, REGISTERS_RESERVE_BYTES,
+};
 use bruit::data::RegisterRequest;
 use serde_json::json;
 
@@ -231,7 +233,8 @@ fn leader_quota(session: &Session) -> Result<Quota, Failure> {
 
 /// Reads and checks a whole backup, so that an invalid entry causes no partial import.
 fn read_backup(file: &Path, expect: Option<&str>) -> Result<Vec<WriteView>, Failure> {
-    let limit = Quota { target: Target::Registers, bytes: REGISTERS_QUOTA_MAX as usize };
+    let limit =
+        Quota { target: Target::Registers, bytes: (REGISTERS_QUOTA_MAX + REGISTERS_RESERVE_BYTES) as usize };
     let writes = Backup::load(file, limit)?.into_writes(expect);
 
     for write in &writes {

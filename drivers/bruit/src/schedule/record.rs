@@ -3,14 +3,15 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bruit_core::limits::SHORT_REGISTER_BYTES;
+use bruit_core::registers::{RUN_REQUEST_PREFIX, SCHEDULE_PREFIX};
 use crc::{CRC_16_IBM_SDLC, Crc};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 /// The key of a schedule's register is this prefix, followed by the schedule's name.
-pub const KEY_PREFIX: &str = "bruit.schedule/";
+pub const KEY_PREFIX: &str = SCHEDULE_PREFIX;
 /// The same for the register of a [`RunRequest`].
-pub const REQUEST_PREFIX: &str = "bruit.run-now/";
+pub const REQUEST_PREFIX: &str = RUN_REQUEST_PREFIX;
 pub(super) const FORMAT: u32 = 1;
 const ERROR_BYTES_MAX: usize = 200;
 

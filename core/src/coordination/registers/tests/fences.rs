@@ -1,5 +1,8 @@
 //! Fencing tokens, their eviction, and the holders that they must not block (rule I9).
 
+use std::string::{String, ToString as _};
+use std::vec::Vec;
+
 use super::{Cluster, roster_of};
 use crate::api::command::Command;
 use crate::api::error::Rejected;

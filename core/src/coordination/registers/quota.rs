@@ -1,0 +1,139 @@
+//! How large a write may make the table: the quota, and the reserve for the records of schedules (rule I19).
+
+use alloc::format;
+
+use super::env::Env;
+use super::message::{Change, Outcome, ReplicaSet};
+use super::table::{Table, row_bytes};
+use crate::api::register::{Fence, RegisterRequest};
+use crate::base::limits::{REGISTERS_QUOTA_MAX, REGISTERS_RESERVE_BYTES, SHORT_REGISTER_BYTES};
+
+/// The key of a schedule's record is this prefix, followed by the name of the schedule and of its lock.
+pub const SCHEDULE_PREFIX: &str = "bruit.schedule/";
+/// The same for an operator's request to run a schedule.
+pub const RUN_REQUEST_PREFIX: &str = "bruit.run-now/";
+const RECORD_PREFIXES: [&str; 2] = [SCHEDULE_PREFIX, RUN_REQUEST_PREFIX];
+
+/// A replica of 0.2.0 applies no entry to a larger table.
+const BYTES_MAX_WITHOUT_RESERVE: usize = REGISTERS_QUOTA_MAX as usize;
+const RESERVE_BYTES: usize = REGISTERS_RESERVE_BYTES as usize;
+/// No correct leader makes a table larger.
+pub(super) const TABLE_BYTES_MAX: usize = BYTES_MAX_WITHOUT_RESERVE + RESERVE_BYTES;
+
+/// Returns whether a key belongs to one of bruit's own records.
+#[must_use]
+pub fn is_record(key: &str) -> bool {
+    RECORD_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+}
+
+/// Returns how much of a table with these bytes counts against `registers.quota_bytes`.
+#[must_use]
+pub fn bytes_against_quota(bytes: usize, record_bytes: usize) -> usize {
+    bytes - record_bytes.min(Purpose::Application.reserve_bytes())
+}
+
+/// What a write is for. Each purpose has a third of the reserve that the previous ones cannot take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// This includes an import of records.
+    Application,
+    NewRecord,
+    /// A job whose result cannot be stored would run again.
+    ExistingRecord,
+}
+
+impl Purpose {
+    pub(super) fn of(request: &RegisterRequest, table: &Table) -> Self {
+        let key = request.key.as_str();
+        let is_from_holder =
+            |name| request.fence.is_some_and(|fence| fence == Fence::lock(name, fence.token));
+        let has_schedule = |name| table.get(&format!("{SCHEDULE_PREFIX}{name}")).is_some();
+
+        let is_own = key.strip_prefix(SCHEDULE_PREFIX).is_some_and(is_from_holder)
+            || key.strip_prefix(RUN_REQUEST_PREFIX).is_some_and(has_schedule);
+        if !is_own || request.payload_bytes() > SHORT_REGISTER_BYTES {
+            Self::Application
+        } else if table.get(key).is_none() {
+            Self::NewRecord
+        } else {
+            Self::ExistingRecord
+        }
+    }
+
+    /// Returns the size of the records that may lie beyond the quota after such a write.
+    const fn reserve_bytes(self) -> usize {
+        match self {
+            Self::Application => RESERVE_BYTES / 3,
+            Self::NewRecord => RESERVE_BYTES / 3 * 2,
+            Self::ExistingRecord => RESERVE_BYTES,
+        }
+    }
+}
+
+/// The limits of a table, given the releases of its replicas.
+#[derive(Clone, Copy, Debug)]
+struct Room {
+    quota: usize,
+    /// The limit for the quota and the reserve together.
+    total: usize,
+}
+
+impl Room {
+    fn of(table: &Table, env: &Env<'_>) -> Self {
+        let replicas = env.voters.iter().chain(table.sets.iter().flat_map(ReplicaSet::keys));
+        let mut support = replicas.filter(|id| **id != env.me).map(|id| env.directory.has_reserve(*id));
+
+        let quota = env.settings.quota_bytes as usize;
+        if support.clone().any(|has_reserve| has_reserve == Some(false)) {
+            let total = BYTES_MAX_WITHOUT_RESERVE;
+            return Self { quota: quota.min(total - RESERVE_BYTES), total };
+        }
+
+        // A voter without a record may be outdated too, unless an earlier leader has already used the reserve.
+        let may_exceed = table.bytes() > BYTES_MAX_WITHOUT_RESERVE || support.all(|known| known.is_some());
+        Self { quota, total: if may_exceed { TABLE_BYTES_MAX } else { BYTES_MAX_WITHOUT_RESERVE } }
+    }
+}
+
+/// Returns a size after some changes with distinct keys, given its value before them and the keys that it counts.
+fn bytes_after(mut bytes: usize, rows: &[Change], table: &Table, counts: fn(&str) -> bool) -> usize {
+    for change in rows {
+        if let Change::Row { key, value } = change
+            && counts(key)
+        {
+            bytes = bytes - table.stored_bytes(key) + row_bytes(key, value.as_deref());
+        }
+    }
+    bytes
+}
+
+/// Checks the size of the table after the `rows` of a write. A write that needs no more space is allowed even
+/// if a limit was lowered below the table's size.
+pub(super) fn check_quota(
+    purpose: Purpose,
+    rows: &[Change],
+    table: &Table,
+    env: &Env<'_>,
+) -> Result<(), Outcome> {
+    let bytes = bytes_after(table.bytes(), rows, table, |_| true);
+    if bytes <= (env.settings.quota_bytes as usize).min(BYTES_MAX_WITHOUT_RESERVE - RESERVE_BYTES) {
+        return Ok(());
+    }
+
+    let room = Room::of(table, env);
+    let records_before = RECORD_PREFIXES.iter().map(|prefix| table.bytes_with_prefix(prefix)).sum();
+    let records = bytes_after(records_before, rows, table, is_record);
+
+    if purpose == Purpose::Application {
+        let before = bytes_against_quota(table.bytes(), records_before);
+        check_growth(before, bytes_against_quota(bytes, records), room.quota)?;
+    } else {
+        // The reserve lies on top of the applications' data, even if that exceeds a lowered quota.
+        check_growth(table.bytes(), bytes, room.quota.max(bytes - records) + purpose.reserve_bytes())?;
+    }
+    check_growth(table.bytes(), bytes, room.total)
+}
+
+fn check_growth(before: usize, bytes: usize, max: usize) -> Result<(), Outcome> {
+    if bytes > max.max(before) { Err(Outcome::OverQuota { bytes, max }) } else { Ok(()) }
+}
