@@ -338,7 +338,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-grant-raises-no-fence",
         checks: &["CR8"],
         patches: &[("core/src/coordination/locks/holders.rs", "self.new.push(Fence { lock, token });", "")],
-        by: By::SmallSweep,
+        by: By::Plan("a-replaced-holder-writes-after-its-successor-has-finished"),
     },
     Mutant {
         name: "a-leader-with-a-full-disk-stays",

@@ -175,7 +175,7 @@ mod tests {
     use crate::checks::registers::tests::histories::put;
     use crate::checks::tests::fixture::Fixture;
 
-    /// A sole voter whose registers are in use. Process 1 is its client.
+    /// A sole voter whose registers are in use. The results of its fenced writes are scripted.
     struct Story {
         history: Fixture,
         leader: Node,
@@ -185,7 +185,7 @@ mod tests {
     impl Story {
         fn new() -> Self {
             let (leader, at) = leader(1, Duration::from_secs(30));
-            let mut story = Self { history: Fixture::with_leases(2, "CR8"), leader, now: Time::ZERO + at };
+            let mut story = Self { history: Fixture::with_leases(1, "CR8"), leader, now: Time::ZERO + at };
             story.history.after(at);
             story.executes(Command::Register(put("first")));
             story
@@ -213,9 +213,9 @@ mod tests {
         }
 
         fn accepts_write(&mut self, fence: Fence) -> &Fixture {
-            self.history.submits(1, put("late").fenced(fence));
+            self.history.submits(0, put("late").fenced(fence));
             let result = self.appends();
-            self.history.completes(1, result)
+            self.history.completes(0, result)
         }
     }
 
@@ -244,11 +244,11 @@ mod tests {
     fn result_may_arrive_after_the_grant() {
         let mut story = Story::new();
         let earlier = story.acquires();
-        story.history.submits(1, put("in time").fenced(earlier));
+        story.history.submits(0, put("in time").fenced(earlier));
         let result = story.appends();
 
         story.releases().acquires();
         assert!(story.appends().is_ok());
-        story.history.completes(1, result).assert_passes();
+        story.history.completes(0, result).assert_passes();
     }
 }
