@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 use super::codec::{Codec, codec};
 use super::env::Env;
 use super::message::{Change, Digest, Entry, Outcome, ReplicaSet, Stamp, are_valid_sets};
+use super::quota::TABLE_BYTES_MAX;
 use crate::api::register::{Fence, Register, RegisterOp, RegisterRequest};
 use crate::base::id::Version;
-use crate::base::limits::{FENCES_MAX, LOCK_TOKENS, REGISTER_BYTES_MAX, REGISTERS_QUOTA_MAX};
+use crate::base::limits::{FENCES_MAX, LOCK_TOKENS, REGISTER_BYTES_MAX};
 use crate::wire::Reader;
 
 /// The overhead in bytes that each register counts towards the quota.
@@ -35,7 +36,7 @@ pub(super) struct Table {
     /// The highest token of any evicted fence. A lock without a fence needs at least this token.
     evicted_token: u64,
     fences: BTreeMap<u64, StoredFence>,
-    /// The size of the rows, as counted against the quota.
+    /// The size of the rows, as counted against the quota and the reserve.
     bytes: usize,
     rows: BTreeMap<String, Register>,
 }
@@ -43,7 +44,7 @@ pub(super) struct Table {
 codec!(struct StoredFence { token, used_at });
 codec!(struct Table { origin, stamp, sets, evicted_token, fences, bytes, rows });
 
-fn row_bytes(key: &str, value: Option<&[u8]>) -> usize {
+pub(super) fn row_bytes(key: &str, value: Option<&[u8]>) -> usize {
     value.map_or(0, |value| ROW_BYTES + key.len() + value.len())
 }
 
@@ -86,7 +87,7 @@ impl Table {
 
     /// Returns whether the table is larger than any correct leader would make it.
     pub(super) fn is_oversized(&self) -> bool {
-        self.bytes > REGISTERS_QUOTA_MAX as usize || self.fences.len() > FENCES_MAX
+        self.bytes > TABLE_BYTES_MAX || self.fences.len() > FENCES_MAX
     }
 
     /// Returns whether a decoded table is consistent.
@@ -113,7 +114,7 @@ impl Table {
     }
 
     pub(super) fn highest_token(&self) -> u64 {
-        self.fences.range(..Fence::TABLE_ID).map(|(_, fence)| fence.token).fold(self.evicted_token, u64::max)
+        self.fences().map(|fence| fence.token).fold(self.evicted_token, u64::max)
     }
 
     /// Returns whether this copy evidently has changes that `next`, a copy with a later stamp, lacks. They
@@ -193,7 +194,7 @@ impl Table {
         }
     }
 
-    fn stored_bytes(&self, key: &str) -> usize {
+    pub(super) fn stored_bytes(&self, key: &str) -> usize {
         row_bytes(key, self.rows.get(key).map(|row| row.value.as_slice()))
     }
 
@@ -211,13 +212,33 @@ impl Table {
             return Err(Outcome::UnissuedToken(fence.token));
         }
 
-        // The tokens of locks exceed that of their lease, so evicting them must not fence the current leader.
-        let stored = self.fences.get(&fence.lock).map(|stored| stored.token);
-        let lowest_unrecorded = if is_leader { self.evicted_token.min(lease) } else { self.evicted_token };
-        let lowest_allowed = stored.unwrap_or(lowest_unrecorded);
+        let lowest_allowed = self.lowest_token(fence.lock, lease);
         if fence.token < lowest_allowed {
             return Err(Outcome::Fenced(lowest_allowed));
         }
+        Ok(self.record_fence(fence, env))
+    }
+
+    /// Returns the token that the table has stored for a lock.
+    pub(super) fn fence(&self, lock: u64) -> Option<u64> {
+        self.fences.get(&lock).map(|stored| stored.token)
+    }
+
+    pub(super) fn fences(&self) -> impl Iterator<Item = Fence> {
+        self.fences.range(..Fence::TABLE_ID).map(|(&lock, stored)| Fence { lock, token: stored.token })
+    }
+
+    /// Returns the lowest token that the table accepts for a lock.
+    pub(super) fn lowest_token(&self, lock: u64, lease: u64) -> u64 {
+        // The tokens of locks exceed that of their lease, so evicting them must not fence the current leader.
+        let unrecorded =
+            if lock == Fence::LEADER { self.evicted_token.min(lease) } else { self.evicted_token };
+        self.fence(lock).unwrap_or(unrecorded)
+    }
+
+    /// Returns the changes that store a token which the table accepts.
+    pub(super) fn record_fence(&self, fence: Fence, env: &Env<'_>) -> Vec<Change> {
+        let stored = self.fence(fence.lock);
 
         let mut changes = Vec::new();
         if stored.is_none() && self.fences.len() >= env.limits.fences {
@@ -226,14 +247,14 @@ impl Table {
         if stored != Some(fence.token) {
             changes.push(Change::Fence(fence));
         }
-        Ok(changes)
+        changes
     }
 
     /// Returns the least recently used fence of a named lock, preferably of one that nobody holds.
     fn fence_to_evict(&self, env: &Env<'_>) -> Option<u64> {
-        let held = env.directory.held_locks();
+        let is_held = |lock: u64| env.directory.holder_token(lock).is_some();
         let named = self.fences.range(Fence::LEADER + 1..Fence::TABLE_ID);
-        named.min_by_key(|(lock, stored)| (held.contains(lock), stored.used_at)).map(|(lock, _)| *lock)
+        named.min_by_key(|(lock, stored)| (is_held(**lock), stored.used_at)).map(|(lock, _)| *lock)
     }
 
     /// Checks all conditions of a write against the current state.
@@ -252,19 +273,6 @@ impl Table {
         Ok(())
     }
 
-    /// Checks the size of the table after these changes, which have distinct keys.
-    pub(super) fn check_quota(&self, rows: &[Change], quota: usize) -> Result<(), Outcome> {
-        let mut bytes = self.bytes;
-        for change in rows {
-            if let Change::Row { key, value } = change {
-                bytes = bytes - self.stored_bytes(key) + row_bytes(key, value.as_deref());
-            }
-        }
-
-        // A write that needs no more space is allowed even if the quota was lowered below the table's size.
-        if bytes > quota.max(self.bytes) { Err(Outcome::OverQuota { bytes, max: quota }) } else { Ok(()) }
-    }
-
     pub(super) fn get(&self, key: &str) -> Option<&Register> {
         self.rows.get(key)
     }
@@ -272,6 +280,10 @@ impl Table {
     fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = (&String, &Register)> {
         let rows = self.rows.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
         rows.take_while(move |(key, _)| key.starts_with(prefix))
+    }
+
+    pub(super) fn bytes_with_prefix(&self, prefix: &str) -> usize {
+        self.with_prefix(prefix).map(|(key, row)| row_bytes(key, Some(&row.value))).sum()
     }
 
     pub(super) fn digest(&self, prefix: &str) -> Digest {
