@@ -52,8 +52,8 @@ mod updates;
 mod wall_clock;
 
 use callers::{Callers, Issuer, StepResult};
-use data_waits::is_kv_confirmation;
-pub(crate) use data_waits::{FETCH_WAIT, FLUSH_WAIT};
+use data_waits::may_end_flush;
+pub(crate) use data_waits::{FETCH_WAIT, FLUSH_WAIT, Flush, FlushTarget};
 pub use lock_holders::LockHolder;
 pub(crate) use lock_holders::{HOLDER_ATTEMPTS, HOLDER_TIMEOUT};
 use locks::LockUsers;
@@ -336,7 +336,7 @@ impl Driver {
 
         let phase = self.node.phase();
         let is_request = is_request_command(&event);
-        let has_stored_kv = is_kv_confirmation(&event);
+        let has_stored_data = may_end_flush(&event);
         let was_giving_up_vote = self.node.quorum().gives_up_vote();
         let leave = self.prepare_leave(&event, now);
         if leave.is_some() && phase == Phase::Running {
@@ -378,7 +378,7 @@ impl Driver {
             // domain.
             self.waiters.wake_all();
         }
-        self.wake_data_waiters(has_stored_kv);
+        self.wake_data_waiters(has_stored_data);
         self.halt_if_finished();
         if is_tick && !self.is_stopped() {
             self.report_warning_changes();
@@ -550,7 +550,7 @@ impl Driver {
     /// Notifies the application of a non-fatal driver error.
     pub(crate) fn report_trouble(&mut self, trouble: Trouble) {
         // The trouble may be a failed write, which ends a flush.
-        self.waiters.wake(&Topic::KvStored);
+        self.waiters.wake(&Topic::DataStored);
         self.push(DriverNotice::Trouble(trouble));
     }
 

@@ -17,7 +17,7 @@ use super::voters::{VOTERS, Voters};
 const STEPS_MAX: usize = 24;
 /// The number of byte values that select a command. Raising it changes the meaning of the stored fuzz inputs
 /// that have a higher byte in such a position.
-const COMMAND_CODE_COUNT: u8 = 58;
+const COMMAND_CODE_COUNT: u8 = 59;
 
 /// Runs the fuzz target `commands`. In a cluster with a leader, KV keys and held locks, the members receive
 /// commands of every kind, with empty, ordinary, maximal and oversized arguments.
@@ -126,6 +126,7 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
         55 => Command::DeclareAddress(arguments.addr().ip()),
         56 => Command::WatchRegisters(arguments.text()),
         57 => Command::UnwatchRegisters(arguments.text()),
+        58 => Command::FlushMap,
         _ => return None,
     })
 }

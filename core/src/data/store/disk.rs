@@ -17,6 +17,7 @@ use crate::api::boot::Boot;
 use crate::api::error::ConfigError;
 use crate::base::id::Slot;
 use crate::base::time::Time;
+use crate::data::durability::Durability;
 use crate::transport::context::Ctx;
 use crate::wire::{MapFiles, Part};
 
@@ -34,8 +35,8 @@ pub(super) struct Disk {
     serial: u64,
     /// The version that was last written.
     pub(super) written: u64,
-    /// Whether a value without a TTL has changed since then. A restart restores no others (rule D5).
-    pub(super) has_unsaved_value: bool,
+    /// Counts only the changes of values without a TTL. A restart restores no others (rule D5).
+    pub(super) durability: Durability,
     /// The latest snapshot that this process has written, if it is large.
     snapshot: Option<Snapshot>,
 }
@@ -71,15 +72,35 @@ impl Store {
         self.local.disk.whole_bytes_max = Some(100);
     }
 
-    /// Persists the changes, unless a slow disk still writes a snapshot, which they would have to repeat.
+    /// Persists the changes, unless a slow disk still writes a snapshot, which they would have to repeat, or a flush
+    /// waits for that disk.
     pub(super) fn on_persist_due(&mut self, cx: &mut Ctx<'_>) {
         let is_awaited = |snapshot: &Snapshot| {
             snapshot.awaited_serial.is_some()
                 && cx.now.since(snapshot.written_at) < cx.config.store.snapshot_patience()
         };
-        if self.local.disk.snapshot.as_ref().is_some_and(is_awaited) {
+        let disk = &self.local.disk;
+        if disk.snapshot.as_ref().is_some_and(is_awaited) || disk.durability.is_flushing() {
             self.arm_local_timers(cx);
         } else {
+            self.persist(cx);
+        }
+    }
+
+    /// Starts to store all changes, and returns their number. That is zero if the map is not persisted.
+    pub(crate) fn start_flush(&mut self, cx: &mut Ctx<'_>) -> u64 {
+        if !self.local.disk.exists || cx.config.store.persist_after == Duration::ZERO {
+            return 0;
+        }
+
+        let flush = self.local.disk.durability.request_flush();
+        self.continue_flush(cx);
+        flush
+    }
+
+    /// Writes the changes for which a flush waits, once the disk is free.
+    pub(crate) fn continue_flush(&mut self, cx: &mut Ctx<'_>) {
+        if self.local.disk.durability.is_write_due() {
             self.persist(cx);
         }
     }
@@ -94,7 +115,7 @@ impl Store {
 
         if let Some(bytes) = disk.snapshot.as_mut().and_then(|snapshot| snapshot.encode_changes(map, cx.now))
         {
-            cx.out.store(Slot::MapRecent, disk.begin_write(map), bytes);
+            cx.out.store(Slot::MapRecent, disk.begin_write(Slot::MapRecent, map), bytes);
         } else {
             self.write_snapshot(cx);
         }
@@ -104,7 +125,7 @@ impl Store {
     pub(super) fn write_snapshot(&mut self, cx: &mut Ctx<'_>) -> Option<u64> {
         let map = &self.maps.get(&self.me)?.map;
         let disk = &mut self.local.disk;
-        let serial = disk.begin_write(map);
+        let serial = disk.begin_write(Slot::Map, map);
 
         // Outdated changes stay on the disk. With the epoch, no later snapshot has the bytes of theirs.
         let bytes = map.encode_all(self.local.epoch, cx.now);
@@ -121,9 +142,11 @@ impl Store {
         Some(serial)
     }
 
-    /// Handles the confirmation of a write of [`Slot::Map`].
-    pub(crate) fn on_map_stored(&mut self, serial: u64) {
-        if let Some(snapshot) = &mut self.local.disk.snapshot {
+    /// Handles the confirmation of a write of either slot.
+    pub(crate) fn on_stored(&mut self, slot: Slot, serial: u64) {
+        let disk = &mut self.local.disk;
+        disk.durability.on_stored(slot, serial);
+        if let Some(snapshot) = disk.snapshot.as_mut().filter(|_| slot == Slot::Map) {
             snapshot.awaited_serial.take_if(|awaited| *awaited <= serial);
         }
     }
@@ -177,10 +200,10 @@ impl Disk {
     }
 
     /// Counts `map` as written, and returns the serial of its write.
-    const fn begin_write(&mut self, map: &Map) -> u64 {
+    fn begin_write(&mut self, slot: Slot, map: &Map) -> u64 {
         self.written = map.version;
-        self.has_unsaved_value = false;
         self.serial += 1;
+        self.durability.on_submitted(slot, self.serial);
         self.serial
     }
 }

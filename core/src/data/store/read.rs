@@ -303,6 +303,13 @@ impl<'a> Maps<'a> {
         maps.collect()
     }
 
+    /// Returns whether the disk has the changes from before the [`FlushMap`](crate::Command::FlushMap) that has
+    /// answered this number. That is true at once if this node's map is not persisted.
+    #[must_use]
+    pub const fn is_stored(self, flush: u64) -> bool {
+        self.store.local.disk.durability.is_stored(flush)
+    }
+
     /// Returns the current memory use of the member maps.
     #[must_use]
     pub fn usage(self) -> Usage {

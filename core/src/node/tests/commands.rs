@@ -147,6 +147,7 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::DeclareAddress([10, 0, 0, 1].into()),
         Command::WatchRegisters(name()),
         Command::UnwatchRegisters(name()),
+        Command::FlushMap,
     ]
 }
 
@@ -203,6 +204,7 @@ const fn has_limits(command: &Command) -> bool {
         | Command::Discovery(_)
         | Command::NewCluster
         | Command::FlushKv
+        | Command::FlushMap
         | Command::UnwatchRegisters(_)
         | Command::DeclareAddress(_)
         | Command::PredecessorEnded { .. }

@@ -28,8 +28,27 @@ pub(crate) use group::SocketGroup;
 /// How long an exiting agent waits for the removal of its socket file.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The most pipelined KV writes of one connection whose responses wait for the same flush.
+/// The most pipelined writes of one connection whose responses wait for the same flush.
 const WRITES_PER_FLUSH_MAX: usize = 1_024;
+
+/// The data that a request writes, and that the disk must have before the response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Written {
+    Kv,
+    Map,
+}
+
+impl Written {
+    const fn by(request: &Request) -> Option<Self> {
+        if matches!(request, Request::KvWrite { .. } | Request::KvImport { more: false, .. }) {
+            Some(Self::Kv)
+        } else if matches!(request, Request::Write(_)) {
+            Some(Self::Map)
+        } else {
+            None
+        }
+    }
+}
 
 /// A callback that hands a connection back to the server, which then reads the next request.
 pub(crate) type Resume = Box<dyn FnOnce(Connection) + Send>;
@@ -39,8 +58,8 @@ pub(crate) trait Handler: Send + Sync + 'static {
     /// Handles a request, and returns its final response. May send intermediate responses to `caller`.
     fn handle(&self, request: Request, caller: &Caller<'_>) -> Response;
 
-    /// Waits until the disk has the KV writes that were handled so far.
-    fn flush(&self) -> Result<(), Refusal>;
+    /// Waits until the disk has the writes of this kind that were handled so far.
+    fn flush(&self, written: Written) -> Result<(), Refusal>;
 
     /// Called after the attempt to send the final response, even if that attempt failed.
     fn on_response_sent(&self, response: &Response);
@@ -173,8 +192,8 @@ impl<H: Handler> Server<H> {
         let mut unstored = Vec::new();
         while let Some(line) = caller.next_request()? {
             let request = match serde_json::from_slice(&line) {
-                Ok(request @ (Request::KvWrite { .. } | Request::KvImport { more: false, .. })) => {
-                    unstored.push(self.handler.handle(request, &caller));
+                Ok(request) if let Some(written) = Written::by(&request) => {
+                    unstored.push((written, self.handler.handle(request, &caller)));
                     if unstored.len() >= WRITES_PER_FLUSH_MAX || !caller.has_request() {
                         self.confirm_writes(&mut unstored, &caller)?;
                     }
@@ -202,13 +221,25 @@ impl<H: Handler> Server<H> {
         Ok(())
     }
 
-    /// Sends the responses to KV writes, once the disk has them. Pipelined writes thus share one flush.
-    fn confirm_writes(&self, responses: &mut Vec<Response>, caller: &Caller<'_>) -> io::Result<()> {
-        let has_written = responses.iter().any(|response| matches!(response, Response::Ok(_)));
-        let failure = if has_written { self.handler.flush().err() } else { None };
+    /// Sends the responses to writes, once the disk has them. Pipelined writes thus share one flush.
+    fn confirm_writes(
+        &self,
+        responses: &mut Vec<(Written, Response)>,
+        caller: &Caller<'_>,
+    ) -> io::Result<()> {
+        let [kv_failure, map_failure] = [Written::Kv, Written::Map].map(|kind| {
+            let has_written = responses
+                .iter()
+                .any(|(written, response)| *written == kind && matches!(response, Response::Ok(_)));
+            if has_written { self.handler.flush(kind).err() } else { None }
+        });
 
-        for response in responses.drain(..) {
-            match (response, &failure) {
+        for (written, response) in responses.drain(..) {
+            let failure = match written {
+                Written::Kv => &kv_failure,
+                Written::Map => &map_failure,
+            };
+            match (response, failure) {
                 (Response::Ok(_), Some(failure)) => caller.send(&Response::Refused(failure.clone()))?,
                 (response, _) => caller.send(&response)?,
             }

@@ -57,6 +57,21 @@ fn confirmed_kv_writes_survive_a_crash() {
     assert_eq!(start().cli_ok(&["kv", "export"]).lines().count(), 99);
 }
 
+#[test]
+fn confirmed_map_writes_survive_a_crash() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let start = || Agent::start(dir.path(), "a", &[]);
+    let mut agent = start();
+
+    agent.cli_ok(&["put", "endpoint", "10.0.0.1:80"]);
+    agent.cli_ok(&["put", "state", "drained"]);
+    agent.cli_ok(&["delete", "endpoint"]);
+    agent.signal("KILL");
+    agent.wait_exit();
+
+    assert_eq!(start().cli_ok(&["keys"]).trim(), "state");
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn client_that_stops_reading_loses_its_lock_only_after_its_last_deadline() {

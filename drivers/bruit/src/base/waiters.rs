@@ -25,8 +25,8 @@ pub enum Topic {
     Maps,
     /// The KV store.
     Kv,
-    /// A disk write of the KV store has succeeded or failed.
-    KvStored,
+    /// A disk write of the KV store or the local map has succeeded or failed.
+    DataStored,
     /// The lock with this name.
     Lock(String),
     /// The shard set with this name.

@@ -1,10 +1,9 @@
-//! The callers that wait for the KV store's disk, or for the cluster's data during `connect`. No notice announces
-//! either.
+//! The callers that wait for a flush, or for the cluster's data during `connect`. No notice announces either.
 
 use std::io;
 use std::time::Duration;
 
-use bruit_core::{Event, Slot};
+use bruit_core::{Command, Event, Node, Slot};
 
 use super::Driver;
 use crate::base::waiters::Topic;
@@ -15,9 +14,49 @@ pub(crate) const FETCH_WAIT: Duration = Duration::from_secs(10);
 pub(crate) const FLUSH_WAIT: Duration = Duration::from_secs(8);
 
 const KV_SLOTS: [Slot; 3] = [Slot::Kv, Slot::KvRecent, Slot::KvLatest];
+const MAP_SLOTS: [Slot; 2] = [Slot::Map, Slot::MapRecent];
 
-pub(super) fn is_kv_confirmation(event: &Event<'_>) -> bool {
-    matches!(event, Event::Stored { slot, .. } if KV_SLOTS.contains(slot))
+/// The data that a flush stores.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FlushTarget {
+    Kv,
+    Map,
+}
+
+impl FlushTarget {
+    pub(crate) const fn command(self) -> Command {
+        match self {
+            Self::Kv => Command::FlushKv,
+            Self::Map => Command::FlushMap,
+        }
+    }
+
+    const fn slots(self) -> &'static [Slot] {
+        match self {
+            Self::Kv => &KV_SLOTS,
+            Self::Map => &MAP_SLOTS,
+        }
+    }
+}
+
+/// A flush that the node has started.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Flush {
+    pub(crate) target: FlushTarget,
+    pub(crate) number: u64,
+}
+
+impl Flush {
+    fn is_stored(self, node: &Node) -> bool {
+        match self.target {
+            FlushTarget::Kv => node.kv().is_stored(self.number),
+            FlushTarget::Map => node.store().is_stored(self.number),
+        }
+    }
+}
+
+pub(super) fn may_end_flush(event: &Event<'_>) -> bool {
+    matches!(event, Event::Stored { slot, .. } if KV_SLOTS.contains(slot) || MAP_SLOTS.contains(slot))
 }
 
 impl Driver {
@@ -38,9 +77,9 @@ impl Driver {
         )
     }
 
-    pub(super) fn wake_data_waiters(&mut self, has_stored_kv: bool) {
-        if has_stored_kv {
-            self.waiters.wake(&Topic::KvStored);
+    pub(super) fn wake_data_waiters(&mut self, has_stored_data: bool) {
+        if has_stored_data {
+            self.waiters.wake(&Topic::DataStored);
         }
         if self.lifecycle.awaits_data && !self.node.is_fetching_data() {
             self.lifecycle.awaits_data = false;
@@ -48,21 +87,21 @@ impl Driver {
         }
     }
 
-    fn unwritten_kv_slot(&self) -> Option<Slot> {
-        self.unwritten_slots().into_iter().find(|slot| KV_SLOTS.contains(slot))
+    fn unwritten_slot_of(&self, flush: Flush) -> Option<Slot> {
+        self.unwritten_slots().into_iter().find(|slot| flush.target.slots().contains(slot))
     }
 
     /// Returns whether waiting for this flush is no longer useful.
-    pub(crate) fn has_flush_ended(&self, flush: u64) -> bool {
-        self.node.kv().is_stored(flush) || self.unwritten_kv_slot().is_some()
+    pub(crate) fn has_flush_ended(&self, flush: Flush) -> bool {
+        flush.is_stored(&self.node) || self.unwritten_slot_of(flush).is_some()
     }
 
-    pub(crate) fn flush_result(&self, flush: u64) -> io::Result<()> {
-        if self.node.kv().is_stored(flush) {
+    pub(crate) fn flush_result(&self, flush: Flush) -> io::Result<()> {
+        if flush.is_stored(&self.node) {
             return Ok(());
         }
 
-        Err(match self.unwritten_kv_slot() {
+        Err(match self.unwritten_slot_of(flush) {
             Some(slot) => io::Error::other(format!("cannot write {}; see the log", slot.file_name())),
             None if self.is_stopped() => {
                 io::Error::other("the member has stopped before its disk confirmed the write")

@@ -30,7 +30,7 @@ use crate::base::waiters::{DeferredWakes, Topic, Waiter, Waiters};
 use crate::discovery::sources::Sources;
 use crate::disk::keyring::KeyWatch;
 use crate::disk::state::StateError;
-use crate::driver::{Driver, NewPortDatagram};
+use crate::driver::{Driver, Flush, FlushTarget, NewPortDatagram};
 use crate::handle::stats::DriverStats;
 use crate::monitoring::metrics::{Metric, Metrics};
 use crate::socket::gso::GsoBatch;
@@ -233,11 +233,11 @@ impl<W: WakeUp> Shared<W> {
         })
     }
 
-    /// Starts to store the changes of the KV store, and returns the number of this flush.
-    pub(crate) fn start_flush(&self) -> io::Result<u64> {
-        let answer = self.command(Command::FlushKv).map_err(io::Error::other)?;
-        let Answer::Flushing(flush) = answer else { unreachable!("a flush is answered with its number") };
-        Ok(flush)
+    /// Starts to store the changes of the KV store or the local map.
+    pub(crate) fn start_flush(&self, target: FlushTarget) -> io::Result<Flush> {
+        let answer = self.command(target.command()).map_err(io::Error::other)?;
+        let Answer::Flushing(number) = answer else { unreachable!("a flush is answered with its number") };
+        Ok(Flush { target, number })
     }
 
     /// Ends the wait of `connect` for the keys and maps, with a warning if they are still arriving.

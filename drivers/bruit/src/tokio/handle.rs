@@ -1,6 +1,7 @@
 //! The handle of a running node.
 
 use std::fmt;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use tokio::task::coop::consume_budget;
 
 use crate::base::waiters::Topic;
 use crate::driver::Driver;
-use crate::driver::{HOLDER_ATTEMPTS, HOLDER_TIMEOUT, LockHolder};
+use crate::driver::{FlushTarget, HOLDER_ATTEMPTS, HOLDER_TIMEOUT, LockHolder};
 use crate::error::AcquireError;
 use crate::handle::methods::{GOODBYE_WITHIN, LEAVE_SLACK, LeftPermanently, PING_TIMEOUT, has_given_up_vote};
 use crate::handle::registers::RegisterClient;
@@ -26,7 +27,7 @@ use crate::tokio::registers::Registers;
 use crate::tokio::responses::Responses;
 use crate::tokio::shards::Shards;
 use crate::tokio::views::{LiveViews, Views};
-use crate::tokio::wake::{TaskWakeUp, until, wait};
+use crate::tokio::wake::{TaskWakeUp, flush, until, wait};
 use crate::tokio::watch::Watch;
 
 /// A handle to a running node.
@@ -298,6 +299,20 @@ impl Bruit {
 /// ```
 impl Bruit {
     store_methods!();
+
+    /// Waits until this member's disk has all writes to its map so far, so that its crash does not undo them.
+    ///
+    /// Without a flush, a write is stored after `store.persist_after`. A restart restores no value that is transient
+    /// or has a TTL. Concurrent flushes share one disk write. A member without a state directory returns
+    /// immediately. For the KV store, use [`Kv::flush`].
+    ///
+    /// # Errors
+    /// The disk has failed or has not responded within 8 s, or the member has stopped. The writes stay visible, and
+    /// may be stored later.
+    #[doc(alias = "fsync")]
+    pub async fn flush_map(&self) -> io::Result<()> {
+        flush(&self.shared, FlushTarget::Map).await
+    }
 }
 
 /// # Quorum and leader election

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::waiters::Topic;
-use crate::driver::FLUSH_WAIT;
+use crate::driver::FlushTarget;
 use crate::handle::shared::Shared;
 use crate::tokio::follow::KvWatch;
-use crate::tokio::wake::{TaskWakeUp, wait};
+use crate::tokio::wake::{TaskWakeUp, flush, wait};
 
 /// A handle to the cluster-wide key-value store, returned by [`Bruit::kv`](super::Bruit::kv).
 ///
@@ -78,9 +78,7 @@ impl Kv {
     /// may be stored later.
     #[doc(alias = "fsync")]
     pub async fn flush(&self) -> io::Result<()> {
-        let flush = self.shared.start_flush()?;
-        wait(&self.shared, Topic::KvStored, FLUSH_WAIT, |driver| driver.has_flush_ended(flush)).await;
-        self.shared.lock().flush_result(flush)
+        flush(&self.shared, FlushTarget::Kv).await
     }
 
     kv_methods!();

@@ -1,6 +1,7 @@
 //! Wakes the loop's task, and lets other tasks wait for the node.
 
 use std::future::poll_fn;
+use std::io;
 use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -9,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::task::coop::poll_proceed;
 
 use crate::base::waiters::{Topic, Waiter};
-use crate::driver::{Driver, IfBlocked};
+use crate::driver::{Driver, FLUSH_WAIT, FlushTarget, IfBlocked};
 use crate::handle::shared::{Shared, WakeUp};
 use crate::handle::stats::Status;
 
@@ -114,4 +115,11 @@ pub(crate) async fn wait(
     done: impl Fn(&Driver) -> bool,
 ) -> bool {
     tokio::time::timeout(timeout, until(shared, topic, done)).await.unwrap_or(false)
+}
+
+/// Stores the changes of the KV store or the local map, and waits for the disk.
+pub(super) async fn flush(shared: &Shared<TaskWakeUp>, target: FlushTarget) -> io::Result<()> {
+    let flush = shared.start_flush(target)?;
+    wait(shared, Topic::DataStored, FLUSH_WAIT, |driver| driver.has_flush_ended(flush)).await;
+    shared.lock().flush_result(flush)
 }

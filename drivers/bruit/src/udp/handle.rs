@@ -1,6 +1,7 @@
 //! The handle of a running node.
 
 use std::fmt;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::{self, ThreadId};
@@ -10,7 +11,7 @@ use bruit_core::{Command, NodeId, Rejected};
 
 use crate::base::waiters::Topic;
 use crate::driver::Driver;
-use crate::driver::{HOLDER_ATTEMPTS, HOLDER_TIMEOUT, LockHolder};
+use crate::driver::{FlushTarget, HOLDER_ATTEMPTS, HOLDER_TIMEOUT, LockHolder};
 use crate::error::AcquireError;
 use crate::handle::methods::{GOODBYE_WITHIN, LEAVE_SLACK, LeftPermanently, PING_TIMEOUT, has_given_up_vote};
 use crate::handle::registers::RegisterClient;
@@ -26,7 +27,7 @@ use crate::udp::lock::Lock;
 use crate::udp::registers::Registers;
 use crate::udp::shards::Shards;
 use crate::udp::views::{LiveViews, Views};
-use crate::udp::wake::{ThreadWakeUp, wait};
+use crate::udp::wake::{ThreadWakeUp, flush, wait};
 
 /// A handle to a running node.
 ///
@@ -34,9 +35,8 @@ use crate::udp::wake::{ThreadWakeUp, wait};
 /// other members treat the node as crashed.
 ///
 /// The methods that take a timeout wait for the network or the disk, and so do [`stop`](Self::stop),
-/// [`stopped`](Self::stopped), [`ping`](Self::ping), [`schedules`](Self::schedules) and
-/// [`rotate_keys`](Self::rotate_keys). All others only lock the node
-/// briefly.
+/// [`stopped`](Self::stopped), [`ping`](Self::ping), [`flush_map`](Self::flush_map),
+/// [`schedules`](Self::schedules) and [`rotate_keys`](Self::rotate_keys). All others only lock the node briefly.
 ///
 /// The methods are grouped by topic: [creating a node](#creating-a-node), [tasks](#tasks), [joining and
 /// leaving](#joining-and-leaving), [membership](#membership), [broadcast](#broadcast), [queries](#queries),
@@ -294,6 +294,20 @@ impl Bruit {
 /// ```
 impl Bruit {
     store_methods!();
+
+    /// Waits until this member's disk has all writes to its map so far, so that its crash does not undo them.
+    ///
+    /// Without a flush, a write is stored after `store.persist_after`. A restart restores no value that is transient
+    /// or has a TTL. Concurrent flushes share one disk write. A member without a state directory returns
+    /// immediately. For the KV store, use [`Kv::flush`].
+    ///
+    /// # Errors
+    /// The disk has failed or has not responded within 8 s, or the member has stopped. The writes stay visible, and
+    /// may be stored later.
+    #[doc(alias = "fsync")]
+    pub fn flush_map(&self) -> io::Result<()> {
+        flush(&self.shared, FlushTarget::Map)
+    }
 }
 
 /// # Quorum and leader election

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::waiters::Topic;
-use crate::driver::FLUSH_WAIT;
+use crate::driver::FlushTarget;
 use crate::handle::shared::Shared;
 use crate::udp::follow::KvWatch;
-use crate::udp::wake::{ThreadWakeUp, wait};
+use crate::udp::wake::{ThreadWakeUp, flush, wait};
 
 /// A handle to the cluster-wide key-value store, returned by [`Bruit::kv`](super::Bruit::kv).
 ///
@@ -79,9 +79,7 @@ impl Kv {
     /// may be stored later.
     #[doc(alias = "fsync")]
     pub fn flush(&self) -> io::Result<()> {
-        let flush = self.shared.start_flush()?;
-        wait(&self.shared, Topic::KvStored, FLUSH_WAIT, |driver| driver.has_flush_ended(flush))
-            .flush_result(flush)
+        flush(&self.shared, FlushTarget::Kv)
     }
 
     kv_methods!();

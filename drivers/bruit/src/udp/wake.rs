@@ -1,5 +1,6 @@
 //! Wakes the loop's thread, and lets callers on other threads wait for the node.
 
+use std::io;
 use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
 use std::task::Wake;
 use std::time::{Duration, Instant};
@@ -7,7 +8,7 @@ use std::time::{Duration, Instant};
 use mio::Waker;
 
 use crate::base::waiters::Topic;
-use crate::driver::Driver;
+use crate::driver::{Driver, FLUSH_WAIT, FlushTarget};
 use crate::handle::shared::{Shared, WakeUp};
 
 /// Interrupts the loop's poller. A poller has only one waker, which the handles and a custom socket share.
@@ -82,4 +83,10 @@ pub(crate) fn wait(
         driver = waker.wait(driver, remaining);
     }
     driver
+}
+
+/// Stores the changes of the KV store or the local map, and waits for the disk.
+pub(super) fn flush(shared: &Shared<ThreadWakeUp>, target: FlushTarget) -> io::Result<()> {
+    let flush = shared.start_flush(target)?;
+    wait(shared, Topic::DataStored, FLUSH_WAIT, |driver| driver.has_flush_ended(flush)).flush_result(flush)
 }

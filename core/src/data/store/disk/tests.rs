@@ -7,7 +7,7 @@ use std::string::String;
 use std::vec::Vec;
 
 use crate::api::action::Action;
-use crate::api::command::{Command, Write};
+use crate::api::command::{Answer, Command, Write};
 use crate::api::config::Config;
 use crate::api::event::Event;
 use crate::base::id::{NodeId, Slot};
@@ -60,12 +60,22 @@ impl Host {
         host
     }
 
-    fn handle(&mut self, event: Event<'_>) {
+    fn handle(&mut self, event: Event<'_>) -> Option<Answer> {
+        let mut answer = None;
         for action in self.node.handle(event, self.now) {
             if let Action::Store { slot: slot @ (Slot::Map | Slot::MapRecent), serial, bytes } = action {
                 self.pending.insert(slot, (serial, bytes.into_owned(), values(&self.node)));
+            } else if let Action::Answer(result) = action {
+                answer = result.ok();
             }
         }
+        answer
+    }
+
+    fn flush(&mut self) -> u64 {
+        let answer = self.handle(Event::Command(Command::FlushMap));
+        let Some(Answer::Flushing(flush)) = answer else { panic!("{answer:?}") };
+        flush
     }
 
     fn write(&mut self, write: Write) {
@@ -173,4 +183,62 @@ fn crash_after_any_write_restores_the_latest_durable_map() {
         }
     }
     assert!(counts.len() == 2 && counts.values().all(|count| *count > 10), "{counts:?}");
+}
+
+// Rule D7.
+#[test]
+fn flush_is_reported_only_once_a_restart_restores_its_writes() {
+    let mut rng = Rng::new([2; 32], Stream::Kv);
+    let mut host = Host::new();
+    let mut flushes = Vec::new();
+
+    // No time passes, so only the flushes cause writes.
+    for step in 0..200_u64 {
+        host.write(Write::put("step", step.to_be_bytes().repeat(200)));
+        flushes.push((host.flush(), step));
+
+        host.sync([Slot::Map, Slot::MapRecent][usize::from(rng.next_u64().is_multiple_of(2))]);
+        for (_, step) in flushes.extract_if(.., |(flush, _)| host.node.store().is_stored(*flush)) {
+            let restored = values(&restore(&host.disk, host.now));
+            assert!(restored["step"][..8] >= step.to_be_bytes()[..], "step {step}");
+        }
+    }
+
+    host.sync_all();
+    host.sync_all();
+    assert!(flushes.iter().all(|(flush, _)| host.node.store().is_stored(*flush)));
+}
+
+// Rule D7.
+#[test]
+fn flush_stores_a_value_with_a_ttl_only_if_it_replaces_a_lasting_one() {
+    let mut host = Host::new();
+    host.write(Write::put("new", "x").ttl(60 * SECOND));
+    let flush = host.flush();
+    assert!(host.pending.is_empty() && host.node.store().is_stored(flush));
+
+    host.write(Write::put("1", "x").ttl(60 * SECOND));
+    let flush = host.flush();
+    assert!(!host.node.store().is_stored(flush));
+    host.sync_all();
+    assert!(host.node.store().is_stored(flush));
+    assert!(!values(&restore(&host.disk, host.now)).contains_key("1"));
+}
+
+// Rule D7.
+#[test]
+fn flush_ends_under_continuing_writes_on_a_disk_that_is_slower_than_the_timer() {
+    let mut host = Host::new();
+    host.write(Write::put("load", "0"));
+    let flush = host.flush();
+    let (serial, ..) = host.pending.remove(&Slot::MapRecent).expect("the flush has begun a write");
+
+    host.write(Write::put("load", "1"));
+    host.run(3 * SECOND);
+    host.handle(Event::Stored { slot: Slot::MapRecent, serial });
+    assert!(host.node.store().is_stored(flush));
+
+    host.run(SECOND);
+    host.sync_all();
+    assert_eq!(values(&restore(&host.disk, host.now))["load"], b"1");
 }
