@@ -183,6 +183,8 @@ pub struct Request<'a> {
     pub age: u32,
     /// Whether the sender also requests broadcasts from before its join.
     pub history: bool,
+    /// Whether the sender is leaving, and requests only a receipt for the first run (rule C20).
+    pub is_offer: bool,
     /// A bitmap of the missing fragments of the only broadcast in `runs`. All bits are set to request whole
     /// broadcasts.
     pub pieces: u128,
@@ -566,6 +568,7 @@ impl<'a> Body<'a> for States<'a> {
 // The flags of a `Request`.
 const WANTS_HISTORY: u8 = 1;
 const HAS_FRAGMENT_BITMAP: u8 = 2;
+const IS_OFFER: u8 = 4;
 
 impl<'a> Body<'a> for Request<'a> {
     fn decode(mut body: Reader<'a>) -> Result<Self, DecodeError> {
@@ -578,14 +581,16 @@ impl<'a> Body<'a> for Request<'a> {
         if pieces != u128::MAX && !runs.iter().map(|run| run.first == run.last).eq([true]) {
             return Err(DecodeError::Invalid("request"));
         }
-        Ok(Self { age, history: flags & WANTS_HISTORY != 0, pieces, runs })
+        Ok(Self { age, history: flags & WANTS_HISTORY != 0, is_offer: flags & IS_OFFER != 0, pieces, runs })
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
         let pieces = self.pieces != u128::MAX;
         out.put_u32(self.age);
         out.put_u8(
-            if self.history { WANTS_HISTORY } else { 0 } | if pieces { HAS_FRAGMENT_BITMAP } else { 0 },
+            if self.history { WANTS_HISTORY } else { 0 }
+                | if pieces { HAS_FRAGMENT_BITMAP } else { 0 }
+                | if self.is_offer { IS_OFFER } else { 0 },
         );
         if pieces {
             out.put_u128(self.pieces);
@@ -595,6 +600,9 @@ impl<'a> Body<'a> for Request<'a> {
 
     fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(name)?;
+        if self.is_offer {
+            f.write_str(" a receipt for")?;
+        }
         if self.pieces != u128::MAX {
             write!(f, " {} fragments of", self.pieces.count_ones())?;
         }

@@ -218,12 +218,14 @@ fn check_broadcast(golden: &mut GoldenChecker) {
 
     let mut runs = Vec::new();
     put_run(&mut runs, Run { origin: NodeId(1), epoch: 2, first: 3, last: 5 });
-    let request = Request { age: 4, history: true, pieces: u128::MAX, runs: Runs::of(&runs) };
+    let request = Request { age: 4, history: true, is_offer: false, pieces: u128::MAX, runs: Runs::of(&runs) };
     golden.check(request, "request n1:2:3-5", &format!("43 2500 04000000 01 {ID} 0500000000000000"));
+    let offer = Request { history: false, is_offer: true, ..request };
+    golden.check(offer, "request a receipt for n1:2:3-5", &format!("43 2500 04000000 04 {ID} 0500000000000000"));
 
     let mut runs = Vec::new();
     put_run(&mut runs, Run { origin: NodeId(1), epoch: 2, first: 3, last: 3 });
-    let request = Request { age: 4, history: false, pieces: 5, runs: Runs::of(&runs) };
+    let request = Request { age: 4, history: false, is_offer: false, pieces: 5, runs: Runs::of(&runs) };
     golden.check(request, "request 2 fragments of n1:2:3", &format!("43 3500 04000000 02 05000000000000000000000000000000 {ID} 0300000000000000"));
 }
 

@@ -1,10 +1,10 @@
 //! Members that leave right after their last broadcasts (rule C20).
 
 use bruit_core::{Command, Notice};
-use bruit_sim::{Index, Link, Loss, NetworkConfig};
+use bruit_sim::{Index, Link, Loss, NetworkConfig, Partition};
 
 use super::group::{BroadcastCluster, presets};
-use crate::support::{Checked, link, secs};
+use crate::support::{Checked, link, millis, secs};
 
 #[test]
 fn leave_hands_over_the_last_broadcasts_on_a_lossy_network() -> Checked {
@@ -23,6 +23,28 @@ fn leave_hands_over_the_last_broadcasts_on_a_lossy_network() -> Checked {
         let notices = group.lan.notices.all();
         assert!(notices.iter().all(|(.., notice)| *notice != Notice::BroadcastsNotHandedOver), "{name}");
         assert!((1..4).all(|member| ids.iter().all(|id| group.deliveries.has(member, *id))), "{name}");
+    }
+    Ok(())
+}
+
+#[test]
+fn broadcast_survives_two_leaves_in_a_row() -> Checked {
+    for (seed, (name, broadcast)) in (0..).zip(presets()) {
+        let mut group = BroadcastCluster::of(seed, 3, broadcast)?;
+        group.lan.sim.run_for(secs(1))?;
+        let outage = group.lan.sim.partition(&Partition::Ingress { nodes: vec![Index(2)] })?;
+        let id = group.broadcast_text(0, "final result")?;
+
+        for leaver in [0, 1] {
+            group.lan.sim.command(Index(leaver), Command::Leave { within: secs(5) })?;
+            group.lan.sim.run_for(millis(700))?;
+        }
+        group.lan.sim.heal(outage)?;
+        group.lan.sim.run_for(secs(20))?;
+
+        let notices = group.lan.notices.all();
+        assert!(notices.iter().all(|(.., notice)| *notice != Notice::BroadcastsNotHandedOver), "{name}");
+        assert!(group.deliveries.has(2, id), "{name}");
     }
     Ok(())
 }

@@ -229,10 +229,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CB13"],
         patches: &[(
             "core/src/data/broadcast/hand_over.rs",
-            "self.unconfirmed.add(id.seq, id.seq);",
+            "self.unconfirmed.add(Run::one(id));",
             "let _ = id;",
         )],
         by: By::Scenario("broadcast::leaving::leave_hands_over_the_last_broadcasts_on_a_lossy_network"),
+    },
+    Mutant {
+        name: "a-leave-does-not-wait-for-confirmed-broadcasts",
+        checks: &["CB13"],
+        patches: &[("core/src/data/broadcast/hand_over/accept.rs", "if first <= last {", "if false && first <= last {")],
+        by: By::Scenario("broadcast::leaving::broadcast_survives_two_leaves_in_a_row"),
     },
     Mutant {
         name: "everybody-is-counted",

@@ -133,6 +133,7 @@ conformance! {
     restart::persisting_the_ids_of_delivered_broadcasts_requires_a_state_directory,
     ;
     // These need UDP, or bring their own sockets.
+    restart::a_flush_stores_the_map_before_it_returns,
     shards::shard_moves_only_after_its_owner_drops_it,
     shards::a_leave_does_not_wait_for_shards_that_the_application_never_took,
     shards::a_shard_set_stays_open_until_its_last_handle_is_dropped,

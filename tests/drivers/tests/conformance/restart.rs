@@ -1,5 +1,5 @@
 //! Restarts: a member persists the set of delivered broadcasts (the seen set), so that it never delivers a
-//! broadcast twice, including its own.
+//! broadcast twice, including its own. It also persists its map.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use bruit::core::broadcast::{History, PersistSeen};
 use bruit::errors::StartError;
 
 use crate::broadcast::{delivered_so_far, deliveries, wait_for_convergence};
-use crate::support::{DriverKind, Options, TIMEOUT, config, until};
+use crate::support::{DriverKind, Node, Options, TIMEOUT, config, on_either, until};
 
 const PERSIST_PERIODICALLY: PersistSeen = PersistSeen::Every(Duration::from_millis(10));
 
@@ -140,4 +140,16 @@ pub(crate) fn persisting_the_ids_of_delivered_broadcasts_requires_a_state_direct
         let error = kind.start_at("127.0.0.1:0", "b", options).err().expect("the start fails");
         assert!(matches!(error, StartError::NoStateDir), "{error}");
     }
+}
+
+pub(crate) fn a_flush_stores_the_map_before_it_returns([kind, ..]: [DriverKind; 3]) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = kind.start_with("a", Options { state_dir: Some(dir.path().to_owned()), ..Options::default() });
+    node.start().expect("starts");
+
+    on_either!(&node, bruit => bruit.put("state", "drained")).expect("accepted");
+    node.flush_map().expect("the disk works");
+
+    let stored = fs::read(dir.path().join("map.slot")).expect("the map is stored");
+    assert!(stored.windows(7).any(|bytes| bytes == b"drained"));
 }

@@ -286,6 +286,13 @@ impl Node {
         }
     }
 
+    pub(crate) fn flush_map(&self) -> std::io::Result<()> {
+        match self {
+            Self::Udp { bruit, .. } => bruit.flush_map(),
+            Self::Tokio { bruit, host, .. } => host.handle.block_on(bruit.flush_map()),
+        }
+    }
+
     pub(crate) fn leave(&self, within: Duration) -> Result<bool, Rejected> {
         match self {
             Self::Udp { bruit, .. } => bruit.leave(within),

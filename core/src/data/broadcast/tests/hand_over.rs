@@ -12,6 +12,12 @@ impl Lan {
         self.notices.contains(&(id, Notice::BroadcastsNotHandedOver))
     }
 
+    fn run_until_announced(&mut self, id: u64) {
+        while self.nodes[&id].phase() == Phase::Running {
+            self.run(10);
+        }
+    }
+
     fn has_departed(&self, id: u64) -> bool {
         self.notices.iter().any(|(at, notice)| *at == id && matches!(notice, Notice::Departed { .. }))
     }
@@ -174,4 +180,83 @@ fn leave_during_a_rejoin_reports_the_loss_again() {
             assert!(lan.reports_loss(1) && lan.has_departed(1), "{phase:?}, after {partition_ms} ms");
         }
     }
+}
+
+/// Returns a cluster in which member 1 has broadcast and left, while the last member has received nothing.
+fn after_first_leave(members: u64, preset: BroadcastConfig) -> Lan {
+    let mut lan = lan(members, preset);
+    lan.inbound_blocked = (3..=members).collect();
+    lan.send_text(1, "paid");
+    lan.command(1, LEAVE);
+    lan.run_until_announced(1);
+    assert!(!lan.reports_loss(1) && lan.delivered(members).is_empty());
+    lan
+}
+
+#[test]
+fn member_that_has_confirmed_a_message_hands_it_over_too() {
+    for preset in presets() {
+        let mut lan = after_first_leave(3, preset);
+        lan.command(2, LEAVE);
+        lan.run(300);
+        lan.inbound_blocked.clear();
+        lan.run(6_000);
+
+        assert!(lan.has_departed(2) && !lan.reports_loss(2));
+        assert_eq!(lan.delivered(3), ["paid"]);
+    }
+}
+
+#[test]
+fn message_is_handed_over_along_a_chain_of_leaves() {
+    let mut lan = after_first_leave(4, BroadcastConfig::relay());
+    for id in [2, 3] {
+        lan.command(id, LEAVE);
+        lan.run(100);
+        lan.inbound_blocked.retain(|blocked| *blocked != id + 1);
+        lan.run_until_announced(id);
+        assert!(!lan.reports_loss(id));
+    }
+    assert_eq!(lan.delivered(4), ["paid"]);
+}
+
+#[test]
+fn leave_reports_a_confirmed_message_that_cannot_be_handed_over() {
+    let mut lan = after_first_leave(3, BroadcastConfig::relay());
+    lan.command(2, Command::Leave { within: Duration::from_secs(1) });
+    lan.run(1_000);
+    assert!(lan.reports_loss(2));
+}
+
+#[test]
+fn leave_does_not_wait_for_a_member_that_has_joined_after_the_origin_has_left() {
+    for pause_ms in [1_000, 30_000, 300_000] {
+        let mut lan = lan(2, BroadcastConfig::pull());
+        lan.send_text(1, "early");
+        lan.command(1, LEAVE);
+        lan.run(pause_ms);
+        lan.start_with_seeds(3, boot(3, lan.now.as_nanos()), &config(BroadcastConfig::pull()), &[2]);
+        lan.run(3_000);
+
+        lan.command(2, LEAVE);
+        lan.run(1_000);
+        assert!(lan.has_departed(2) && !lan.reports_loss(2), "after {pause_ms} ms");
+    }
+}
+
+#[test]
+fn last_members_of_a_scale_down_hand_over_the_messages_of_all_others() {
+    let mut lan = lan(20, BroadcastConfig::pull());
+    for id in 1..20 {
+        lan.send_text(id, "bye");
+    }
+    for id in 1..19 {
+        lan.command(id, LEAVE);
+        lan.run_until_announced(id);
+    }
+
+    lan.command(19, LEAVE);
+    lan.run(1_000);
+    assert!(lan.has_departed(19) && (1..20).all(|id| !lan.reports_loss(id)));
+    assert_eq!(lan.delivered(20).len(), 19);
 }

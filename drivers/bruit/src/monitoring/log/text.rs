@@ -390,7 +390,7 @@ fn data_text(notice: &Notice<'_>, label: impl Fn(NodeId) -> String) -> Option<St
             label(*source)
         ),
         Notice::BroadcastsNotHandedOver => {
-            "no member that stays has confirmed this member's last broadcasts; they may be lost".to_owned()
+            "no member that stays has confirmed the broadcasts that this member had to hand over; they may be lost".to_owned()
         }
         Notice::MapNotHandedOver => {
             "no other member has confirmed the last writes to this member's map, or to one that it has taken \
