@@ -3,6 +3,7 @@
 use super::*;
 use crate::api::boot::Phase;
 use crate::api::error::Rejected;
+use crate::base::id::MemberState;
 use crate::tests::lan::boot;
 
 const LEAVE: Command = Command::Leave { within: Duration::from_secs(5) };
@@ -13,7 +14,7 @@ impl Lan {
     }
 
     fn run_until_announced(&mut self, id: u64) {
-        while self.nodes[&id].phase() == Phase::Running {
+        while self.member_state(id, id) != Some(MemberState::Left) {
             self.run(10);
         }
     }
@@ -182,7 +183,7 @@ fn leave_during_a_rejoin_reports_the_loss_again() {
     }
 }
 
-/// Returns a cluster in which member 1 has broadcast and left, while the last member has received nothing.
+/// Returns a cluster in which member 1 has broadcast and left, while all members but 2 have received nothing.
 fn after_first_leave(members: u64, preset: BroadcastConfig) -> Lan {
     let mut lan = lan(members, preset);
     lan.inbound_blocked = (3..=members).collect();
