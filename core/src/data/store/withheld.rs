@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::entries::{Entry, WITHHELD};
 use super::map::Map;
 use super::replica::{ApplyResult, Replica};
-use super::{REPLICA_QUOTAS_MAX, Store, Timer};
+use super::{REPLICA_QUOTAS_MAX, STALE_MAP_RETENTION, Store, Timer};
 use crate::api::error::Misbehavior;
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
@@ -30,6 +30,9 @@ use crate::wire::{Position, Pull, Segment, StoreWrite};
 
 /// The number of owners that are asked in each probe interval. Each completed response causes another request.
 const REQUESTS_PER_INTERVAL: usize = 4;
+
+/// For at most this many probe intervals after an owner's restart, its new writes wait for its withheld entries.
+const DEFERRAL_PERIODS: u32 = 5;
 
 /// The state of the member maps while the local roster is unverified.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -238,8 +241,46 @@ impl Store {
                 withheld.copies.extend(withheld.incoming.remove_entry(&owner));
 
                 self.on_changed(owner, &changed, cx);
+                self.apply_deferred(owner, peers, cx);
                 self.request_missing_withheld(1, peers, cx);
             }
+        }
+    }
+
+    /// Whether this node shows the map of an owner's previous process, and expects the restored entries soon.
+    fn awaits_withheld(&self, owner: NodeId, peers: Peers<'_>, cx: &Ctx<'_>) -> bool {
+        let (Some(withheld), Some(replica)) = (&self.withheld, self.maps.get(&owner)) else { return false };
+        let patience = cx.config.membership.probe_interval * DEFERRAL_PERIODS;
+
+        replica.stale_until.is_some_and(|until| cx.now + STALE_MAP_RETENTION < until + patience)
+            && replica.map.withheld_epoch != peers.store_epoch_of(owner)
+            && peers.restored_stamp(owner) > 0
+            && peers.receiver(owner).is_some()
+            && peers.roster_ref(owner).shares_withheld_with(withheld.roster_ref)
+    }
+
+    /// Returns whether a segment must wait for its owner's withheld entries, and requests those for the first one.
+    ///
+    /// The segment would replace the previous map, so readers would see each restored key deleted, and then return.
+    pub(super) fn defer_for_withheld(&mut self, owner: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) -> bool {
+        let must_wait = self.awaits_withheld(owner, peers, cx);
+        if must_wait && self.maps.get(&owner).is_some_and(|replica| replica.buffered.bytes() == 0) {
+            self.request_withheld(owner, peers, cx);
+        }
+        must_wait
+    }
+
+    /// Applies the segments that have waited for their owner's withheld entries, unless they must still wait.
+    pub(super) fn apply_deferred(&mut self, owner: NodeId, peers: Peers<'_>, cx: &mut Ctx<'_>) {
+        let Some(epoch) = self.epoch_of(owner, peers) else { return };
+        if self.awaits_withheld(owner, peers, cx) {
+            return;
+        }
+
+        self.apply_buffered(owner, epoch, cx);
+        if let Some(replica) = self.maps.get_mut(&owner) {
+            replica.record_writer(peers.process(owner));
+            self.pulls.on_version(owner, (replica.map.epoch, replica.map.version));
         }
     }
 

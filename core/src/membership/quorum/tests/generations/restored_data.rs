@@ -210,6 +210,37 @@ fn a_withheld_map_survives_another_restart() {
     assert_eq!(lan.nodes[&4].store().map(NodeId(4), "").count(), 3);
 }
 
+/// Returns a minority in which member 5 has the map of member 4, which has just restarted and written a new key.
+fn minority_after_a_restart_and_a_write() -> Lan {
+    let mut lan = minority();
+    lan.run(8_000);
+
+    let [disk, _] = staging_disks();
+    lan.start_with_seeds(4, boot(4, 99).with_slots(disk), &config(), &[5]);
+    lan.command(4, Command::Write(std::vec![Write::put("db", "new")]));
+    lan
+}
+
+// Rule D7.
+#[test]
+fn a_restored_key_stays_visible_if_a_new_write_overtakes_it() {
+    let mut lan = minority_after_a_restart_and_a_write();
+    for _ in 0..2_000 {
+        lan.run(1);
+        assert!(lan.nodes[&5].store().get(NodeId(4), "only-4").is_some());
+    }
+    assert!(lan.nodes[&5].store().get(NodeId(4), "db").is_some_and(|value| *value.bytes == *b"new"));
+}
+
+// Rule D7.
+#[test]
+fn a_new_write_waits_only_briefly_for_withheld_entries_that_never_arrive() {
+    let mut lan = minority_after_a_restart_and_a_write();
+    lan.dropped_from.push((5, Kind::Pull));
+    lan.run(10_000);
+    assert!(lan.nodes[&5].store().get(NodeId(4), "db").is_some_and(|value| *value.bytes == *b"new"));
+}
+
 #[test]
 fn a_large_withheld_map_reaches_members_of_its_origin() {
     let mut staging = cluster(2, &voters([1, 2, 3, 4, 5]), 0);
