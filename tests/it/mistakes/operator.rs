@@ -127,9 +127,9 @@ impl Operator {
             } else if self.voters.len() == 3 && self.random.chance(100_000) {
                 self.change_voters_back()?;
                 self.settle()?;
-            }
-            if self.random.chance(300_000) {
+            } else if self.voters.len() <= 3 && self.random.chance(150_000) {
                 self.restore_former_voters()?;
+                self.settle()?;
             }
             if self.voters.len() == 3 && self.random.chance(300_000) {
                 self.restart_twice()?;

@@ -5,7 +5,7 @@ use bruit_core::admin::{AdminOp, AdminRequest};
 use bruit_sim::{Index, Partition};
 
 use super::{Mistake, Operator, PATIENCE};
-use crate::mistakes::hosts::{CANDIDATES, CLUSTER, DISKLESS_WORKER, List, id, voters_of};
+use crate::mistakes::hosts::{CANDIDATES, DISKLESS_WORKER, List, id, voters_of};
 use crate::support::{Checked, secs};
 
 /// The worker that has a state directory, and so keeps its roster while it is stopped.
@@ -56,30 +56,28 @@ impl Operator {
         Ok(())
     }
 
-    /// Restores the voters of an earlier roster from their backups of that time. They reach only a new worker.
+    /// Backs up a majority of the voters, and changes the voters until the others can do without them. Then restores
+    /// those backups, which reach only a new worker.
     pub(super) fn restore_former_voters(&mut self) -> Checked {
-        let mut former = Vec::new();
-        for host in 0..CANDIDATES {
-            let mut backups = self.backups.get(&host).into_iter().flatten();
-            let Some(backup) = backups.find(|(_, age)| age.recoveries == self.age.recoveries) else {
-                continue;
-            };
+        let mut former = self.some_of(self.voters.clone(), 1_000_000);
+        former.truncate(self.voters.len() / 2 + 1);
+        let backups: Vec<_> = former.iter().map(|host| (self.hosts.directory(*host), self.age)).collect();
 
-            let voters = voters_of(&backup.0.open(host, CLUSTER).expect("the backup is intact"));
-            if voters != self.voters && voters.contains(&host) && former.len() <= voters.len() / 2 {
-                former.push((host, backup.clone()));
+        for host in 0..CANDIDATES {
+            if !self.voters.contains(&host) {
+                self.toggle_vote(host, WORKER_WITH_DISK)?;
             }
         }
-        if former.is_empty() {
-            return Ok(());
+        for host in &former[1..] {
+            self.toggle_vote(*host, WORKER_WITH_DISK)?;
         }
 
         self.count("restored former voters");
-        let side: Vec<u32> = former.iter().map(|(host, _)| *host).chain([DISKLESS_WORKER]).collect();
+        let side = [&former[..], &[DISKLESS_WORKER]].concat();
         self.stop(&side)?;
         self.partition(&side)?;
 
-        for (host, backup) in former {
+        for (host, backup) in former.into_iter().zip(backups) {
             self.chosen_backup = Some(backup);
             self.start(host, Mistake::Restore)?;
         }
