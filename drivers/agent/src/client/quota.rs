@@ -101,7 +101,7 @@ mod tests {
     fn backup_of_full_registers_fits_with_its_schedules() {
         let write = |key: &str| WriteView {
             key: key.to_owned(),
-            value: None,
+            value: None.into(),
             ttl_ms: None,
             expect: None,
             if_changed: false,
