@@ -71,7 +71,7 @@ exemptions! {
         /// A replica has restarted from a backup, and trusts it.
         TrustedRestore: "trusts those of a snapshot, which can lose acknowledged writes",
         /// All members of a former replica set have returned with old disks.
-        FormerReplicaSet: "all voters of an earlier roster return from backups of that time",
+        FormerReplicaSet: "all voters of an earlier roster return from snapshots of that time",
         /// A spoofer has responded in place of a register leader or replica.
         ForgedRegisterMessage: "nobody forges datagrams",
         /// The replica has restored a log that may not continue its restored snapshot.

@@ -4,7 +4,7 @@ use alloc::format;
 
 use super::env::Env;
 use super::message::{Change, Outcome, ReplicaSet};
-use super::table::{Table, row_bytes};
+use super::table::{TABLE_BYTES_MAX, Table, row_bytes};
 use crate::api::register::{Fence, RegisterRequest};
 use crate::base::limits::{REGISTERS_QUOTA_MAX, REGISTERS_RESERVE_BYTES, SHORT_REGISTER_BYTES};
 
@@ -17,8 +17,6 @@ const RECORD_PREFIXES: [&str; 2] = [SCHEDULE_PREFIX, RUN_REQUEST_PREFIX];
 /// A replica of 0.2.0 applies no entry to a larger table.
 const BYTES_MAX_WITHOUT_RESERVE: usize = REGISTERS_QUOTA_MAX as usize;
 const RESERVE_BYTES: usize = REGISTERS_RESERVE_BYTES as usize;
-/// No correct leader makes a table larger.
-pub(super) const TABLE_BYTES_MAX: usize = BYTES_MAX_WITHOUT_RESERVE + RESERVE_BYTES;
 
 /// Returns whether a key belongs to one of bruit's own records.
 #[must_use]

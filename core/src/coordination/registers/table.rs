@@ -10,11 +10,15 @@ use serde::{Deserialize, Serialize};
 use super::codec::{Codec, codec};
 use super::env::Env;
 use super::message::{Change, Digest, Entry, Outcome, ReplicaSet, Stamp, are_valid_sets};
-use super::quota::TABLE_BYTES_MAX;
 use crate::api::register::{Fence, Register, RegisterOp, RegisterRequest};
 use crate::base::id::Version;
-use crate::base::limits::{FENCES_MAX, LOCK_TOKENS, REGISTER_BYTES_MAX};
+use crate::base::limits::{
+    FENCES_MAX, LOCK_TOKENS, REGISTER_BYTES_MAX, REGISTERS_QUOTA_MAX, REGISTERS_RESERVE_BYTES,
+};
 use crate::wire::Reader;
+
+/// No correct leader makes a table larger (rule I19).
+pub(super) const TABLE_BYTES_MAX: usize = (REGISTERS_QUOTA_MAX + REGISTERS_RESERVE_BYTES) as usize;
 
 /// The overhead in bytes that each register counts towards the quota.
 pub const ROW_BYTES: usize = 24;

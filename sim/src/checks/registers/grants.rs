@@ -1,20 +1,21 @@
-//! The fencing tokens that members have received, which CR1 needs to explain a refusal (rule I9).
+//! The fencing tokens that leaders have issued, which CR1 needs to explain a refusal (rule I9).
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-use bruit_core::Notice;
 use bruit_core::election::Leadership;
-use bruit_core::limits::LOCK_TOKENS;
 use bruit_core::locks::LockState;
 use bruit_core::registers::Fence;
 use bruit_core::shards::ShardChange;
+use bruit_core::{Node, Notice};
 
-/// The token and the lock of each lease and each grant that a notice has reported.
+use super::operation::EventNumber;
+
+/// When each token and lock of a lease or a grant was first seen.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Grants(BTreeSet<(u64, u64)>);
+pub(super) struct Grants(BTreeMap<(u64, u64), EventNumber>);
 
 impl Grants {
-    pub(super) fn on_notice(&mut self, notice: &Notice<'_>) {
+    pub(super) fn on_notice(&mut self, notice: &Notice<'_>, event: EventNumber) {
         let fence = match notice {
             Notice::Leadership(Leadership::Leading { token }) => Fence::leader(*token),
             Notice::Lock { name, state: LockState::Held { token } } => Fence::lock(name, *token),
@@ -23,27 +24,24 @@ impl Grants {
             }
             _ => return,
         };
-        self.0.insert((fence.token, fence.lock));
+        self.record(fence, event);
     }
 
-    /// Returns whether a leader may have issued a token for a lock.
-    pub(super) fn may_include(&self, lock: u64, token: u64) -> bool {
-        let is_named = lock != Fence::leader(token).lock;
-        self.0.contains(&(token, lock)) || is_named && self.may_be_lost(token)
+    /// Records a leader's lock table, because a grant raises its fence even if it never arrives.
+    pub(super) fn observe_table(&mut self, node: &Node, event: EventNumber) {
+        if node.registers().is_in_use() {
+            for (name, token) in node.locks().granted() {
+                self.record(Fence::lock(name, token), event);
+            }
+        }
     }
 
-    /// Returns whether a leader may have issued a token for any lock.
-    pub(super) fn may_include_any(&self, token: u64) -> bool {
-        self.has_received(token) || self.may_be_lost(token)
+    fn record(&mut self, fence: Fence, event: EventNumber) {
+        self.0.entry((fence.token, fence.lock)).or_insert(event);
     }
 
-    /// A grant raises its fence even if it never arrives. Its token then belongs to a lease, and to no member.
-    fn may_be_lost(&self, token: u64) -> bool {
-        let lease = Fence::leader(token - token % LOCK_TOKENS);
-        self.0.contains(&(lease.token, lease.lock)) && !self.has_received(token)
-    }
-
-    fn has_received(&self, token: u64) -> bool {
-        self.0.range((token, 0)..=(token, u64::MAX)).next().is_some()
+    /// Returns the locks for which a token was issued, and when.
+    pub(super) fn of_token(&self, token: u64) -> impl Iterator<Item = (u64, EventNumber)> {
+        self.0.range((token, 0)..=(token, u64::MAX)).map(|((_, lock), event)| (*lock, *event))
     }
 }

@@ -63,12 +63,9 @@ pub(super) struct History<'a> {
     versions: BTreeMap<usize, Version>,
     /// The latest write under each lock and token.
     fenced_writes: BTreeMap<(u64, u64), Version>,
-    /// When each token and lock was first submitted in a request that may have recorded it.
+    /// When each token and lock was first submitted in a request that may have recorded it. For a token that has
+    /// refused a request, its grant counts too.
     submitted_fences: BTreeMap<(u64, u64), EventNumber>,
-    /// Each refusing token, with the lock of the request, that a leader may have issued for that lock.
-    later_holders: BTreeSet<(u64, u64)>,
-    /// The refusing tokens that a leader may have issued for any lock.
-    issued_tokens: BTreeSet<u64>,
     may_evict_fences: bool,
 }
 
@@ -197,15 +194,16 @@ impl<'a> History<'a> {
             let Some(Fence { lock, token, .. }) = operation.request.fence else { continue };
             if operation.may_have_recorded_fence() {
                 locks.insert(lock);
-                self.submitted_fences.entry((token, lock)).or_insert(operation.invoked);
+                let first = self.submitted_fences.entry((token, lock)).or_insert(operation.invoked);
+                *first = operation.invoked.min(*first);
             }
             if let Some(Err(RegisterError::Fenced { by })) = operation.result() {
-                // The leader stores the token of the later holder.
-                if grants.may_include(lock, *by) {
-                    locks.insert(lock);
-                    self.later_holders.insert((*by, lock));
+                for (granted, event) in grants.of_token(*by) {
+                    // The leader stores the token of the later holder.
+                    locks.extend((granted == lock).then_some(lock));
+                    let first = self.submitted_fences.entry((*by, granted)).or_insert(event);
+                    *first = event.min(*first);
                 }
-                self.issued_tokens.extend(grants.may_include_any(*by).then_some(*by));
             }
             if let Some(version) = self.versions.get(&index) {
                 let latest = self.fenced_writes.entry((lock, token)).or_insert(START);
@@ -396,11 +394,6 @@ impl<'a> History<'a> {
     /// I9).
     fn may_refuse(&self, fence: Option<Fence>, by: u64, before: EventNumber) -> bool {
         let Some(fence) = fence.filter(|fence| fence.token < by) else { return false };
-        if self.later_holders.contains(&(by, fence.lock))
-            || self.may_evict_fences && self.issued_tokens.contains(&by)
-        {
-            return true;
-        }
 
         // For the leader's fence, an evicted token is capped at the current leader's token.
         let is_capped = self.may_evict_fences && fence.lock == Fence::leader(by).lock;

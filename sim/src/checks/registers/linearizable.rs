@@ -60,6 +60,20 @@ impl Linearizable {
         self.record(node, request, cx);
     }
 
+    fn observe_grants(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) {
+        if let Happening::Notice { notice, .. } = event {
+            self.grants.on_notice(notice, self.event);
+        }
+
+        // A leader can grant a lock, and refuse its own request, in one event.
+        if let Happening::Handled { node } | Happening::Notice { node, notice: Notice::Register { .. } } =
+            *event
+            && let Some(node) = cx.node(node)
+        {
+            self.grants.observe_table(node, self.event);
+        }
+    }
+
     /// A snapshot of a watch is the result of a list that begins after the previous snapshot.
     fn await_snapshot(&mut self, node: Index, prefix: &str, cx: &CheckContext<'_>) {
         if let Entry::Vacant(watch) = self.watches.entry((node, prefix.to_owned())) {
@@ -217,14 +231,11 @@ fn narrow_to_conflict(request: &mut RegisterRequest, failed_key: Option<&str>, a
 
 impl Check<CheckContext<'_>> for Linearizable {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        // A grant can arrive after the refusal that it explains.
-        if let Happening::Notice { notice, .. } = event {
-            self.grants.on_notice(notice);
-        }
         if self.has_stopped_recording {
             return Ok(());
         }
 
+        self.observe_grants(event, cx);
         self.event += 1;
         let exemption = self.data_loss.observe(event, cx.nodes);
         self.interrupt(exemption);
@@ -297,8 +308,6 @@ impl Check<CheckContext<'_>> for Linearizable {
 #[cfg(test)]
 mod tests {
     use bruit_core::Write;
-    use bruit_core::election::Leadership;
-    use bruit_core::limits::LOCK_TOKENS;
     use bruit_core::locks::LockState;
     use bruit_core::registers::{Fence, Recovery, RegisterState};
 
@@ -488,21 +497,21 @@ mod tests {
     }
 
     #[test]
-    fn only_a_grant_of_its_own_lock_refuses_a_request() {
-        let by = LOCK_TOKENS + 2;
-        let after_grant = |name: Option<&str>| {
+    fn only_an_earlier_grant_of_its_own_lock_refuses_a_request() {
+        let by = 2;
+        let refusal_between = |before, after| {
+            let granted =
+                |name: &'static str| Notice::Lock { name: name.into(), state: LockState::Held { token: by } };
             let mut history = history();
-            history.notices(1, &Notice::Leadership(Leadership::Leading { token: LOCK_TOKENS }));
+            history.notices(1, &granted(before));
             history.calls(0, get().fenced(Fence::lock("x", by - 1)), Err(RegisterError::Fenced { by }));
-            if let Some(name) = name {
-                history.notices(1, &Notice::Lock { name: name.into(), state: LockState::Held { token: by } });
-            }
+            history.notices(1, &granted(after));
             history.ends();
             history
         };
-        after_grant(Some("x")).assert_passes();
-        after_grant(None).assert_passes();
-        after_grant(Some("y")).assert_violation("no later holder");
+        refusal_between("x", "y").assert_passes();
+        refusal_between("y", "y").assert_violation("no later holder");
+        refusal_between("y", "x").assert_violation("no later holder");
     }
 
     #[test]

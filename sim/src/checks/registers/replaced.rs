@@ -72,8 +72,14 @@ impl LeaderState {
             grants.insert(lock, Grant { token, has_fence: fenced.contains(&lock) });
         }
 
-        let serves = node.registers().state() == Some(RegisterState::Serving);
-        Some(Self { lease, version: node.registers().version().filter(|_| serves), grants })
+        // A stalled round does not end the service, but a takeover may still be downloading earlier entries.
+        let served_epoch = before.and_then(|before| before.version).map(|version| version.epoch);
+        let state = node.registers().state();
+        let serves = |version: &Version| {
+            state == Some(RegisterState::Serving)
+                || matches!(state, Some(RegisterState::WaitingFor(_))) && served_epoch == Some(version.epoch)
+        };
+        Some(Self { lease, version: node.registers().version().filter(serves), grants })
     }
 }
 

@@ -13,8 +13,9 @@ use crate::base::limits::{FENCES_MAX, REGISTERS_QUOTA_MAX, REGISTERS_RESERVE_BYT
 use crate::coordination::registers::codec::Codec as _;
 use crate::coordination::registers::env::{Directory, Env, Limits, Output};
 use crate::coordination::registers::message::{Change, Entry, Stamp};
-use crate::coordination::registers::quota::{Purpose, TABLE_BYTES_MAX, check_quota};
+use crate::coordination::registers::quota::{Purpose, check_quota};
 use crate::coordination::registers::replica::Replica;
+use crate::coordination::registers::table::TABLE_BYTES_MAX;
 use crate::coordination::registers::table::{ROW_BYTES, Table};
 use crate::coordination::registers::transfer::BLOB_BYTES_MAX;
 use crate::coordination::registers::{Fence, RegisterError, RegisterRequest};

@@ -109,7 +109,9 @@ impl StateDir {
         let identity = *self.identity.lock();
         match identity {
             Identity::Unavailable => Ok(()),
-            _ if !self.fs.exists(&self.identity_path()) => self.renew_identity(),
+            _ if !self.fs.exists(&self.identity_path()) && self.fs.status(&self.path).is_some() => {
+                self.renew_identity()
+            }
             Identity::Own(since) if since.elapsed() >= RENEWAL_INTERVAL => self.renew_outdated_identity(),
             Identity::Own(_) | Identity::Inherited => Ok(()),
         }
