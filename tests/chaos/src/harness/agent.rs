@@ -193,6 +193,24 @@ impl Agent {
         if state.exists() { fs::remove_dir_all(state) } else { Ok(()) }
     }
 
+    /// Kills the host and replaces its state directory with a copy. The copy has every write, so it excuses no loss.
+    pub(super) fn restore(&mut self, downtime: Duration) -> io::Result<()> {
+        let state = self.context.path(self.id, "state");
+        if !self.is_running() || !state.exists() {
+            return Ok(());
+        }
+        self.kill(Scope::Host, downtime)?;
+
+        let copy = self.context.path(self.id, "copy");
+        fs::create_dir(&copy)?;
+        for file in fs::read_dir(&state)? {
+            let file = file?;
+            fs::copy(file.path(), copy.join(file.file_name()))?;
+        }
+        fs::remove_dir_all(&state)?;
+        fs::rename(copy, state)
+    }
+
     pub(super) fn stop(&mut self, downtime: Duration) {
         // Check that the agent responds, because an agent that has only just started has no signal handler
         // yet.

@@ -192,7 +192,7 @@ impl Runner {
         let stops_with_full_disk = matches!(fault, Fault::Stop | Fault::StopAll)
             && self.context.agent_ids().any(|agent| disks::is_full(&self.context, agent));
 
-        if fault.is_wipe() || fault == Fault::RollingRestart || stops_with_full_disk {
+        if fault.replaces_disk() || fault == Fault::RollingRestart || stops_with_full_disk {
             // These faults need a healthy cluster:
             // - Wiped voters would start a new cluster generation if they reached no member with the roster.
             // - The documented procedure for a rolling restart begins with a healthy cluster.
@@ -200,7 +200,7 @@ impl Runner {
             self.wait_for_recovery()?;
             self.wait_until_healthy()?;
         }
-        if fault.is_wipe() { self.wait_for_replicas() } else { Ok(true) }
+        if fault.replaces_disk() { self.wait_for_replicas() } else { Ok(true) }
     }
 
     fn inject(&mut self, fault: Fault, order: &[AgentId], duration: Duration) -> io::Result<()> {
@@ -223,6 +223,7 @@ impl Runner {
             }
             Fault::WipeVoter => self.agents[voters[0].0].wipe(duration)?,
             Fault::WipeMajority => self.wipe_and_recover(&voters[..=VOTERS / 2], duration)?,
+            Fault::RestoreVoter => self.agents[voters[0].0].restore(duration)?,
             Fault::RollingRestart => {
                 for agent in order {
                     self.wait_for_stop_check(*agent)?;

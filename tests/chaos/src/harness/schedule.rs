@@ -71,6 +71,8 @@ pub(super) enum Fault {
     WipeVoter,
     /// Wipes three voters, and then recovers the registers.
     WipeMajority,
+    /// Moves a voter to a copy of its directory.
+    RestoreVoter,
     /// The first voter loses its vote, and later regains it.
     RosterChange,
     /// Slow disks, given as the number of affected hosts and the duration of each write.
@@ -91,6 +93,7 @@ impl Fault {
             Self::Wipe => "faults: wiped disk of any agent",
             Self::WipeVoter => "faults: wiped disk of one voter",
             Self::WipeMajority => "faults: wiped disks of a majority",
+            Self::RestoreVoter => "faults: restored disk of one voter",
             Self::RosterChange => "faults: voter change",
             Self::SlowDisks(..) => "faults: slow disks",
             Self::FullDisks(_) => "faults: full disks",
@@ -98,8 +101,9 @@ impl Fault {
         }
     }
 
-    pub(super) fn is_wipe(self) -> bool {
-        matches!(self, Self::Wipe | Self::WipeVoter | Self::WipeMajority)
+    /// Returns whether a voter needs the others to confirm its state after this fault.
+    pub(super) fn replaces_disk(self) -> bool {
+        matches!(self, Self::Wipe | Self::WipeVoter | Self::WipeMajority | Self::RestoreVoter)
     }
 }
 
@@ -118,7 +122,7 @@ pub(super) struct Step {
     pub(super) gap: Duration,
 }
 
-const PROCESS_FAULTS: [Fault; 21] = [
+const PROCESS_FAULTS: [Fault; 22] = [
     Fault::Kill(Scope::Agent),
     Fault::Kill(Scope::Agent),
     Fault::Kill(Scope::Host),
@@ -136,6 +140,7 @@ const PROCESS_FAULTS: [Fault; 21] = [
     Fault::WipeVoter,
     Fault::WipeVoter,
     Fault::WipeMajority,
+    Fault::RestoreVoter,
     Fault::FullDisks(1),
     Fault::FullDisks(4),
     Fault::RosterChange,
