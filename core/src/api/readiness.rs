@@ -130,8 +130,8 @@ impl fmt::Display for Readiness {
             ),
             Self::Unconfirmed => f.write_str(
                 "roster unconfirmed: this voter may have lost a later roster, and abstains until a majority of the \
-                 voters confirms its own. If this persists, check that all voters run and reach each other. Only if half or \
-                 more of them have lost their disks, stop those, and run `bruit recover` with the names of the others",
+                 voters confirms its own. If this persists, check that all voters run and reach each other. Only if one \
+                 cannot return, stop the wiped ones, and run `bruit recover` with the names of the intact and restored ones",
             ),
             Self::NotVoting => f.write_str(
                 "voter without leases: the roster gives this member a vote, but it does not vote; restart it with \

@@ -237,7 +237,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-leave-does-not-wait-for-confirmed-broadcasts",
         checks: &["CB13"],
-        patches: &[("core/src/data/broadcast/hand_over/accept.rs", "if first <= last {", "if false && first <= last {")],
+        patches: &[(
+            "core/src/data/broadcast/hand_over/accept.rs",
+            "if first <= last {",
+            "if false && first <= last {",
+        )],
         by: By::Scenario("broadcast::leaving::broadcast_survives_two_leaves_in_a_row"),
     },
     Mutant {

@@ -235,7 +235,7 @@ pub(crate) enum ClientCommand {
     ///
     /// Exit codes: 0 recovered, 1 refused or timed out, 2 no agent reachable, 3 usage error, 5 outcome unknown.
     Recover {
-        /// The names of the voters that run and have kept their state directories.
+        /// The names of the voters that run and have kept their state directories, or were restored from backups.
         #[arg(required = true, value_name = "SURVIVOR", value_delimiter = ',')]
         survivors: Vec<String>,
         /// Confirm that all other voters are permanently lost. Required.

@@ -48,8 +48,9 @@ impl HealthView {
             ),
             Readiness::NotUp(reason @ Reason::NotJoined) => format!("{reason}{on_probation}; {ADVERTISE_ADVICE}"),
             Readiness::NotUp(reason @ Reason::RosterUnverified(_)) => format!(
-                "{reason}{on_probation}; start the missing voters. If they run already or are permanently lost, \
-                 run `bruit roster set FILE --force` on one member"
+                "{reason}{on_probation}; start the missing voters. If they are permanently lost, run `bruit recover` \
+                 with the names of the others. If they run already with an unrelated roster, run `bruit roster set FILE \
+                 --force` on one member"
             ),
             Readiness::NotUp(reason) => format!("{reason}{on_probation}"),
             Readiness::Isolated { silence } => isolated_reason(node, silence),

@@ -584,8 +584,8 @@ pub fn unconfirmed_remedy(node: &Node) -> String {
         )
     };
     format!(
-        "{list}check that all voters run and reach each other. Only if half or more of them are lost or wiped, and one \
-         cannot return, stop the wiped ones, and run `bruit recover` with the names of the others"
+        "{list}check that all voters run and reach each other. Only if half or more of them are lost, wiped or restored, \
+         and one cannot return, stop the wiped ones, and run `bruit recover` with the names of the intact and restored ones"
     )
 }
 
