@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use bruit_core::admin::AdminError;
 use bruit_core::locks::LockState;
 use bruit_core::registers::{RegisterError, RegisterRequest, RegisterResponse};
 use bruit_core::{Node, Notice, Time, Version};
@@ -65,6 +66,8 @@ pub(super) struct Ledger {
     pub(super) keys: Vec<String>,
     /// Whether voters have founded the cluster again, when no reachable member remembered it.
     pub(super) is_forgotten: bool,
+    /// Whether the operator's latest command has ended without a result, as when its leader has crashed.
+    pub(super) is_outcome_unknown: bool,
     /// What has happened in this run, for the statistics.
     pub(super) events: BTreeSet<&'static str>,
 }
@@ -138,7 +141,7 @@ impl SharedLedger {
 }
 
 impl Check<Cluster<Node>> for SharedLedger {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "only grants and register results are recorded")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "only grants and results are recorded")]
     fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Node>) -> Checked {
         let verdict = match *happening {
             Happening::Notice {
@@ -147,6 +150,10 @@ impl Check<Cluster<Node>> for SharedLedger {
             } => self.get().on_grant(name, node, *token, cluster),
             Happening::Notice { node, notice: Notice::Register { result, .. } } => {
                 self.get().on_result(node.0, result)
+            }
+            Happening::Notice { notice: Notice::Administered { result, .. }, .. } => {
+                self.get().is_outcome_unknown = *result == Err(AdminError::Unknown);
+                Ok(())
             }
             _ => Ok(()),
         };

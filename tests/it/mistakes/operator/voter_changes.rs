@@ -32,7 +32,8 @@ impl Operator {
         self.log(format_args!("change of the voters to {next:?}"));
         let op = if next.contains(&changed) { AdminOp::AddVoter } else { AdminOp::RemoveVoter };
         let request = AdminRequest::new(op(id(changed))).within(PATIENCE);
-        self.hosts.command(sender, Command::Administer(request))?;
+        self.ledger.get().is_outcome_unknown = false;
+        self.hosts.command(sender, Command::Administer(request.clone()))?;
 
         let is_done = |this: &Self| {
             let has_next = |voter: &u32| {
@@ -42,7 +43,13 @@ impl Operator {
             };
             next.iter().all(has_next)
         };
-        if !self.work_until(PATIENCE, is_done)? {
+        let mut has_changed = self.work_until(PATIENCE, is_done)?;
+        if !has_changed && self.ledger.get().is_outcome_unknown {
+            self.count("repeated a change with an unknown outcome");
+            self.hosts.command(sender, Command::Administer(request))?;
+            has_changed = self.work_until(PATIENCE, is_done)?;
+        }
+        if !has_changed {
             return self.fail(format!("the voters have not changed to {next:?}"));
         }
         self.work_for(secs(10))?;
