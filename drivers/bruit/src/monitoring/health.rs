@@ -599,7 +599,7 @@ fn displaced_remedy(node: &Node, member: NodeId, confirmed: &Roster) -> String {
 
     format!(
         "{member} is probably stale: its roster has the voters {supplied}, and may be from before their disks were lost. \
-         If they are the present voters, start and connect them. Otherwise stop {member} and the former voters, and run \
+         If they are the present voters, correct the list of voters, and start and connect them. Otherwise stop {member} and the former voters, and run \
          `bruit recover {}`",
         voters.join(" ")
     )
