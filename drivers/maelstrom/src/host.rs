@@ -1,5 +1,4 @@
-//! Maelstrom's protocol as a sans-IO state machine: each call takes a line and a time, and returns lines. The
-//! binary and the bench therefore run identical nodes.
+//! Maelstrom's protocol as a sans-IO state machine: each call takes a line and a time, and returns lines.
 //!
 //! The call that handles a request also produces its response, unless the request needs the registers. Other
 //! messages get no response.

@@ -1,9 +1,7 @@
-//! A bruit node for [Maelstrom](https://github.com/jepsen-io/maelstrom), and a compatible deterministic test
-//! bench that runs in virtual time without Maelstrom.
+//! A bruit node for [Maelstrom](https://github.com/jepsen-io/maelstrom).
 //!
 //! [`Host`] wraps the sans-IO [`Node`](bruit_core::Node) in Maelstrom's protocol: it consumes and produces
-//! JSON lines, and does no I/O itself. [`stdio`] runs one host on standard input and output. [`mod@bench`]
-//! runs many hosts in virtual time, and simulates Maelstrom's clients, network, partitions and checker.
+//! JSON lines, and does no I/O itself. [`stdio`] runs one host on standard input and output.
 //!
 //! ```text
 //! message.rs              parsing and serialising JSON lines
@@ -14,12 +12,10 @@
 //! settings.rs workload.rs output.rs   the host's input and output
 //! stdio.rs                the loop on stdin and stdout
 //! preset.rs overrides.rs  presets for slow links and few messages; overrides of individual settings
-//! bench.rs bench/         the bench
 //! ```
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "a driver is built on std, and one spelling reads better")]
 
-pub mod bench;
 mod directory;
 mod host;
 pub mod lin_kv;

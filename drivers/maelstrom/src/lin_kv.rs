@@ -1,6 +1,6 @@
 //! Maelstrom's `lin-kv` workload: linearizable reads, writes and compare-and-set operations.
 //!
-//! Create a node with [`Host::lin_kv`](crate::Host::lin_kv), or run the [bench](crate::bench::lin_kv).
+//! Create a node with [`Host::lin_kv`](crate::Host::lin_kv).
 
 mod call;
 mod server;

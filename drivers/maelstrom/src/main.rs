@@ -1,4 +1,4 @@
-//! The command `bruit-maelstrom`: a node for Maelstrom on stdin and stdout, and the bench.
+//! The command `bruit-maelstrom`: a node for Maelstrom on stdin and stdout.
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "a program is built on std, and one spelling reads better")]
 

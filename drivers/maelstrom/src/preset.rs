@@ -31,31 +31,6 @@ pub enum Preset {
 }
 
 impl Preset {
-    /// All presets, in the order of the table.
-    pub const ALL: [Self; 7] = [
-        Self::Latency,
-        Self::Bandwidth,
-        Self::Collected,
-        Self::Relay,
-        Self::Bimodal,
-        Self::PushAck,
-        Self::Pull,
-    ];
-
-    /// Returns the preset's name on the command line.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Latency => "latency",
-            Self::Bandwidth => "bandwidth",
-            Self::Bimodal => "bimodal",
-            Self::PushAck => "push-ack",
-            Self::Pull => "pull",
-            Self::Relay => "relay",
-            Self::Collected => "collected",
-        }
-    }
-
     /// Returns the preset's settings for a workload. Sets and counters rely on anti-entropy to repair missed
     /// updates, so it runs more often for them.
     #[must_use]
@@ -116,7 +91,7 @@ fn membership() -> MembershipConfig {
 }
 
 /// The `latency` preset. A node batches values for 80 ms and sends each batch directly to the 24 other nodes.
-/// About one value in seven then shares a batch. The README lists the measured costs.
+/// About one value in seven then shares a batch.
 const fn latency() -> BroadcastConfig {
     let mut config = tuned_base();
     config.batch = ms(80);
@@ -124,7 +99,6 @@ const fn latency() -> BroadcastConfig {
 }
 
 /// The `bandwidth` preset. A node sends at most one batch per second, so two of three values share a batch.
-/// The README lists the measured costs.
 const fn bandwidth() -> BroadcastConfig {
     let mut config = tuned_base();
     config.batch = ms(1_000);
@@ -165,13 +139,15 @@ const fn tuned_base() -> BroadcastConfig {
 
 #[cfg(test)]
 mod tests {
+    use clap::ValueEnum;
+
     use super::*;
 
     #[test]
     fn every_preset_is_a_valid_config_with_a_small_mtu() {
-        for preset in Preset::ALL {
+        for preset in Preset::value_variants() {
             let config = preset.config();
-            assert_eq!(config.validate(), Ok(()), "{}", preset.name());
+            assert_eq!(config.validate(), Ok(()), "{preset:?}");
             assert!(config.mtu <= 1_536, "the README states this size of a datagram");
         }
     }

@@ -1,10 +1,7 @@
 //! The workloads of Maelstrom that a node serves.
 
-use serde::Serialize;
-
 /// The requests that clients send.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, Serialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Workload {
     /// Broadcasts of values and reads, in equal numbers; then one read at each node.
     #[default]
@@ -26,11 +23,5 @@ impl Workload {
     #[must_use]
     pub const fn is_counter(self) -> bool {
         matches!(self, Self::GCounter | Self::PnCounter)
-    }
-
-    /// Whether clients add elements and read all of them.
-    #[must_use]
-    pub const fn is_set(self) -> bool {
-        matches!(self, Self::Broadcast | Self::GSet)
     }
 }

@@ -193,7 +193,7 @@ fn malformed_lines_do_not_affect_later_requests() {
 #[test]
 fn invalid_option_exits_with_usage_error() {
     let status = Command::new(env!("CARGO_BIN_EXE_bruit-maelstrom"))
-        .args(["bench", "--node-count", "0"])
+        .args(["--workload", "lin-kv", "--preset", "relay"])
         .stderr(Stdio::null())
         .status()
         .expect("the node starts");

@@ -288,7 +288,7 @@ fn a_value_is_replicated_between_two_hosts() {
 
 #[test]
 fn corrupt_lines_never_produce_invalid_output() {
-    let mut random = bruit_sim::Random::new(1, 0, 0);
+    let mut random = bruit_test::Random::new(1, 0, 0);
     let mut harness = Harness::initialised(&["n0", "n1", "n2"]);
     let mut corpus = harness.request(r#""type":"topology","msg_id":2,"topology":{"n0":["n1"]}"#);
     let node = &corpus[0].replace("\"n0\"", "\"nx\"").replace("\"n1\"", "\"n0\"").replace("\"nx\"", "\"n1\"");
