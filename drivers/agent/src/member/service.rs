@@ -6,7 +6,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 use std::{env, io};
 
-use sd_notify::NotifyState;
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::base::label::harmless;
 
@@ -15,39 +15,39 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Reports that the agent accepts requests.
 pub(crate) fn ready(status: &str) {
-    notify(&[NotifyState::Ready, NotifyState::Status(&harmless(status))]);
+    notify(&format!("READY=1\nSTATUS={}\n", harmless(status)));
 }
 
 /// Reports the start of a configuration reload. [`reloaded`] reports its completion.
 pub(crate) fn reloading() {
-    if let Ok(now) = NotifyState::monotonic_usec_now() {
-        notify(&[NotifyState::Reloading, now]);
+    if let Ok(now) = Duration::try_from(clock_gettime(ClockId::Monotonic)) {
+        notify(&format!("RELOADING=1\nMONOTONIC_USEC={}\n", now.as_micros()));
     }
 }
 
 pub(crate) fn reloaded() {
-    notify(&[NotifyState::Ready]);
+    notify("READY=1\n");
 }
 
 /// Reports that the agent is shutting down.
 pub(crate) fn stopping() {
-    notify(&[NotifyState::Stopping]);
+    notify("STOPPING=1\n");
 }
 
 /// Extends the service manager's stop timeout, because the leave starts up to `delay` later.
 pub(crate) fn delay_stop(delay: Duration) {
     let micros = delay.saturating_add(EXIT_TIMEOUT).as_micros();
-    notify(&[NotifyState::Custom(&format!("EXTEND_TIMEOUT_USEC={micros}"))]);
+    notify(&format!("EXTEND_TIMEOUT_USEC={micros}\n"));
 }
 
-fn notify(state: &[NotifyState<'_>]) {
+/// Sends lines of the form `NAME=VALUE`, as sd_notify(3) defines them.
+fn notify(message: &str) {
     let Some(socket) = env::var_os("NOTIFY_SOCKET") else { return };
     // An unreachable service manager must not stop the agent.
-    let _ = send(&socket, state);
+    let _ = send(&socket, message);
 }
 
-fn send(socket: &OsStr, state: &[NotifyState<'_>]) -> io::Result<()> {
-    let message: String = state.iter().map(|state| state.to_string() + "\n").collect();
+fn send(socket: &OsStr, message: &str) -> io::Result<()> {
     UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &address(socket)?).map(drop)
 }
 
@@ -73,7 +73,7 @@ mod tests {
         let name = format!("bruit-test-{}", std::process::id());
         let addr = SocketAddr::from_abstract_name(&name).expect("a short name");
         let manager = UnixDatagram::bind_addr(&addr).expect("bound");
-        send(format!("@{name}").as_ref(), &[NotifyState::Ready]).expect("sent");
+        send(format!("@{name}").as_ref(), "READY=1\n").expect("sent");
         let mut bytes = [0; 64];
         let len = manager.recv(&mut bytes).expect("received");
         assert_eq!(&bytes[..len], b"READY=1\n");

@@ -2,11 +2,8 @@
 
 use std::time::Duration;
 
-use ratatui::Frame;
-use ratatui::layout::{Constraint, Layout, Rect};
-use ratatui::style::{Color, Modifier, Style};
-use ratatui::text::{Line, Span};
-use ratatui::widgets::{Paragraph, Row, Table};
+use crossterm::style::{Color, StyledContent, Stylize};
+use unicode_width::UnicodeWidthStr;
 
 use crate::base::duration::{format_ms, millis};
 use crate::base::label::{harmless, label};
@@ -14,45 +11,47 @@ use crate::protocol::event::EventView;
 use crate::protocol::probation::MemberEntryView;
 
 use super::state::{AgentStatus, Order, RoundTrip, State};
+use super::terminal::{Line, Size, take_cells};
 
 /// The maximum number of event rows, and the minimum number of member rows.
-const EVENT_ROWS_MAX: u16 = 8;
-const MEMBER_ROWS_MIN: u16 = 4;
+const EVENT_ROWS_MAX: usize = 8;
+const MEMBER_ROWS_MIN: usize = 4;
+/// Two lines for the header, and one each for the column titles, the title of the events and the key help.
+const FIXED_ROWS: usize = 5;
 
 const HEADERS: [&str; 6] = ["NAME", "STATE", "HEARD", "PING", "CHANGES", "ADDRESS"];
 /// The widths of the columns between the name and the address, and the width of an IPv4 address with a port.
-const MIDDLE_WIDTHS: [u16; 4] = [9, 7, 7, 7];
-const ADDRESS_WIDTH: u16 = 21;
+const MIDDLE_WIDTHS: [usize; 4] = [9, 7, 7, 7];
+const ADDRESS_WIDTH: usize = 21;
 
 /// The displayed state of a live member that flap damping still reports as down.
 const PROBATION: &str = "probation";
 
-/// Draws the whole screen.
-pub(super) fn draw(frame: &mut Frame<'_>, state: &mut State) {
-    let area = frame.area();
-    let events = u16::try_from(state.view.events.len()).unwrap_or(u16::MAX).clamp(1, EVENT_ROWS_MAX);
-    // Five lines are fixed: two for the header, the column titles, the events title and the key help.
-    let events = events.min(area.height.saturating_sub(5 + MEMBER_ROWS_MIN));
-    let parts = [
-        Constraint::Length(2),
-        Constraint::Fill(1),
-        Constraint::Length(1),
-        Constraint::Length(events),
-        Constraint::Length(1),
-    ];
-    let [header, members, title, event_area, keys] = Layout::vertical(parts).areas(area);
-
-    draw_header(frame, header, state);
-    let shown = draw_members(frame, members, state);
-    frame.render_widget(Line::styled("LAST EVENTS", Modifier::BOLD), title);
-    draw_events(frame, event_area, &state.view.events);
+/// Returns the lines of the whole screen.
+pub(super) fn draw(size: Size, state: &mut State) -> Vec<Line> {
+    let free_rows = size.height.saturating_sub(FIXED_ROWS);
+    let event_rows = state.view.events.len().clamp(1, EVENT_ROWS_MAX);
+    let event_rows = event_rows.min(free_rows.saturating_sub(MEMBER_ROWS_MIN));
+    let (members, shown) = draw_members(size.width, free_rows - event_rows, state);
 
     let order = if state.order == Order::UnhealthyFirst { "trouble first" } else { "by name" };
-    let text = format!("q quit  s order: {order}  arrows and pages: scroll  {shown}");
-    frame.render_widget(Line::styled(text, Modifier::DIM), keys);
+    let keys = format!("q quit  s order: {order}  arrows and pages: scroll  {shown}");
+
+    let mut lines = Vec::from(draw_header(state));
+    lines.extend(members);
+    lines.push(vec!["LAST EVENTS".to_owned().bold()]);
+    lines.extend(draw_events(event_rows, &state.view.events));
+    lines.push(vec![keys.dim()]);
+    lines.iter().take(size.height).map(|line| clip(line, size.width)).collect()
 }
 
-fn draw_header(frame: &mut Frame<'_>, area: Rect, state: &State) {
+/// Cuts a line at the edge of the screen, where the terminal would wrap it.
+fn clip(line: &Line, width: usize) -> Line {
+    let mut room = width;
+    line.iter().map(|span| span.style().apply(take_cells(span.content(), &mut room))).collect()
+}
+
+fn draw_header(state: &State) -> [Line; 2] {
     let view = &state.view;
     let count = |state: &str| view.members.iter().filter(|listed| state_of(listed) == state).count();
     let leader = view.leader.as_ref().map_or_else(String::new, |name| format!("; {} leads", harmless(name)));
@@ -68,55 +67,60 @@ fn draw_header(frame: &mut Frame<'_>, area: Rect, state: &State) {
         count("left")
     );
     let name = format!("{} in {}  ", harmless(&view.name), harmless(&view.cluster));
-    let first = Line::from(vec![Span::styled(name, Modifier::BOLD), Span::raw(counts)]);
+    let first = vec![name.bold(), counts.stylize()];
 
     let (word, color, text) = match &state.agent_status {
-        AgentStatus::Live if view.health.healthy => ("healthy", Color::Green, harmless(&view.health.reason)),
-        AgentStatus::Live => ("NOT HEALTHY", Color::Red, harmless(&view.health.reason)),
+        AgentStatus::Live if view.health.healthy => {
+            ("healthy", Color::DarkGreen, harmless(&view.health.reason))
+        }
+        AgentStatus::Live => ("NOT HEALTHY", Color::DarkRed, harmless(&view.health.reason)),
         AgentStatus::Unresponsive(time) => {
             let text = format!(
                 "no response from the agent for {}; the data below is stale",
                 format_ms(millis(*time))
             );
-            ("OLD", Color::Red, text)
+            ("OLD", Color::DarkRed, text)
         }
-        AgentStatus::Disconnected(reason) => ("WAITING", Color::Red, harmless(reason)),
+        AgentStatus::Disconnected(reason) => ("WAITING", Color::DarkRed, harmless(reason)),
     };
-    let second = Line::from(vec![
-        Span::styled(word, Style::new().fg(color).add_modifier(Modifier::BOLD)),
-        Span::raw(format!(": {text}")),
-    ]);
-
-    frame.render_widget(Paragraph::new(vec![first, second]), area);
+    [first, vec![word.to_owned().with(color).bold(), format!(": {text}").stylize()]]
 }
 
-/// Draws the members that fit. Returns the visible range as text, which is empty if all members fit.
-fn draw_members(frame: &mut Frame<'_>, area: Rect, state: &mut State) -> String {
-    let rows = usize::from(area.height.saturating_sub(1));
+/// Returns the column titles and `rows` lines of members. Also returns the visible range as text, which is empty
+/// if all members fit.
+fn draw_members(width: usize, rows: usize, state: &mut State) -> (Vec<Line>, String) {
     let (first, visible) = state.visible(rows);
     let visible = visible.to_vec();
 
-    let other_widths = ADDRESS_WIDTH + MIDDLE_WIDTHS.iter().map(|width| width + 1).sum::<u16>();
-    let name = area.width.saturating_sub(other_widths + 1).max(8);
-    let widths = [name].into_iter().chain(MIDDLE_WIDTHS).map(Constraint::Length).chain([Constraint::Fill(1)]);
-    let cells = visible.iter().map(|listed| row(listed, name.into(), state));
-    let table = Table::new(cells, widths).header(Row::new(HEADERS).style(Modifier::BOLD)).column_spacing(1);
-    frame.render_widget(table, area);
+    let other_widths = ADDRESS_WIDTH + MIDDLE_WIDTHS.iter().map(|width| width + 1).sum::<usize>();
+    let name_width = width.saturating_sub(other_widths + 1).max(8);
+    let mut lines = vec![align(HEADERS.map(|title| title.to_owned().bold()), name_width)];
+    lines.extend(visible.iter().map(|listed| align(cells(listed, name_width, state), name_width)));
+    lines.resize(rows + 1, Line::new());
 
     let total = state.view.members.len();
     if visible.len() == total {
-        String::new()
-    } else {
-        format!("{}-{} of {total}", first + 1, first + visible.len())
+        return (lines, String::new());
     }
+    (lines, format!("{}-{} of {total}", first + 1, first + visible.len()))
+}
+
+/// Cuts or pads each cell to the width of its column. The address gets the rest of the line.
+fn align(cells: [StyledContent<String>; 6], name_width: usize) -> Line {
+    let mut line = Line::from(cells);
+    for (cell, mut room) in line.iter_mut().zip([name_width].into_iter().chain(MIDDLE_WIDTHS)) {
+        let text = take_cells(cell.content(), &mut room);
+        *cell = cell.style().apply(text + &" ".repeat(room + 1));
+    }
+    line
 }
 
 /// Truncates a name to the column width, with a trailing ellipsis.
 fn truncate(name: String, width: usize) -> String {
-    if name.chars().count() <= width {
+    if name.width() <= width {
         return name;
     }
-    name.chars().take(width.saturating_sub(1)).chain(['…']).collect()
+    take_cells(&name, &mut width.saturating_sub(1)) + "…"
 }
 
 /// Returns the text of a member's STATE column.
@@ -124,13 +128,13 @@ fn state_of(listed: &MemberEntryView) -> &str {
     if listed.probation_ms.is_some() { PROBATION } else { &listed.member.state }
 }
 
-fn row(listed: &MemberEntryView, width: usize, state: &State) -> Row<'static> {
+fn cells(listed: &MemberEntryView, name_width: usize, state: &State) -> [StyledContent<String>; 6] {
     let member = &listed.member;
     let color = match state_of(listed) {
-        "alive" => Color::Green,
-        "suspect" | PROBATION => Color::Yellow,
-        "down" => Color::Red,
-        _ => Color::DarkGray,
+        "alive" => Color::DarkGreen,
+        "suspect" | PROBATION => Color::DarkYellow,
+        "down" => Color::DarkRed,
+        _ => Color::DarkGrey,
     };
     let heard = match (member.oneself, member.gone_ms_ago.or(member.heard_ms_ago)) {
         (true, _) => "itself".to_owned(),
@@ -147,16 +151,14 @@ fn row(listed: &MemberEntryView, width: usize, state: &State) -> Row<'static> {
         changes => changes.to_string(),
     };
 
-    let name = Span::raw(truncate(label(&member.name, &member.id), width));
-    let shown = Span::styled(harmless(state_of(listed)), color);
-    Row::new([
-        name,
-        shown,
-        Span::raw(heard),
-        Span::raw(ping),
-        Span::raw(changes),
-        Span::raw(member.addr.to_string()),
-    ])
+    [
+        truncate(label(&member.name, &member.id), name_width).stylize(),
+        harmless(state_of(listed)).with(color),
+        heard.stylize(),
+        ping.stylize(),
+        changes.stylize(),
+        member.addr.to_string().stylize(),
+    ]
 }
 
 /// Formats a round-trip time in at most seven characters.
@@ -168,9 +170,9 @@ fn format_round_trip(time: Duration) -> String {
     }
 }
 
-/// Draws as many recent events as fit, with the newest at the bottom.
-fn draw_events(frame: &mut Frame<'_>, area: Rect, events: &[EventView]) {
-    let skipped = events.len().saturating_sub(area.height.into());
+/// Returns `rows` lines of recent events, with the newest at the bottom.
+fn draw_events(rows: usize, events: &[EventView]) -> Vec<Line> {
+    let skipped = events.len().saturating_sub(rows);
     let line = |event: &EventView| {
         let seconds = event.time_ms / 1_000;
         let hour = seconds / 3_600 % 24;
@@ -178,19 +180,16 @@ fn draw_events(frame: &mut Frame<'_>, area: Rect, events: &[EventView]) {
         let second = seconds % 60;
         let name = harmless(&event.event);
         let text = harmless(&event.text);
-        Line::raw(format!("{hour:02}:{minute:02}:{second:02}Z {name:<10} {text}"))
+        vec![format!("{hour:02}:{minute:02}:{second:02}Z {name:<10} {text}").stylize()]
     };
-    let lines: Vec<_> = events.iter().skip(skipped).map(line).collect();
-    let text = if lines.is_empty() { vec![Line::raw("none yet")] } else { lines };
-    frame.render_widget(Paragraph::new(text), area);
+    let mut lines: Vec<_> = events.iter().skip(skipped).map(line).collect();
+    lines.resize(rows, vec!["none yet".to_owned().stylize()]);
+    lines
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-
-    use ratatui::Terminal;
-    use ratatui::backend::TestBackend;
 
     use super::*;
     use crate::protocol::health::HealthView;
@@ -241,12 +240,23 @@ mod tests {
         state
     }
 
-    fn render(state: &mut State, width: u16, height: u16) -> String {
-        let mut terminal =
-            Terminal::new(TestBackend::new(width, height)).expect("the test backend cannot fail");
-        terminal.draw(|frame| draw(frame, state)).expect("the test backend cannot fail");
-        let text = terminal.backend().to_string();
-        text.lines().map(|line| line.trim_matches('"').trim_end().to_owned() + "\n").collect()
+    fn render(state: &mut State, width: usize, height: usize) -> String {
+        let lines = draw(Size { width, height }, state);
+        assert_eq!(lines.len(), height);
+
+        let mut screen = String::new();
+        for line in lines {
+            let text: String = line.iter().map(|span| span.content().as_str()).collect();
+            assert!(text.width() <= width, "{text}");
+            screen += &format!("{}\n", text.trim_end());
+        }
+        screen
+    }
+
+    #[test]
+    fn wide_characters_do_not_shift_the_columns() {
+        let text = render(&mut state(vec![member(2, &"東京".repeat(10), "alive")]), 80, 12);
+        assert!(text.contains("\n東京東京東京東京東京東…  alive "), "{text}");
     }
 
     #[test]

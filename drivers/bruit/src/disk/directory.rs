@@ -75,7 +75,7 @@ impl Drop for DirLock {
         // until its `exec`, so closing the file would not release the lock. A child must not release it.
         #[cfg(unix)]
         if self.belongs_to_this_process() {
-            let _ = rustix::fs::flock(&self.file, rustix::fs::FlockOperation::Unlock);
+            let _ = self.file.unlock();
         }
     }
 }
@@ -83,12 +83,12 @@ impl Drop for DirLock {
 /// Takes the lock of `dir`; `Ok(None)` while another process holds it.
 #[cfg(unix)]
 pub(crate) fn try_lock(dir: &Path) -> io::Result<Option<DirLock>> {
-    use rustix::fs::{FlockOperation, flock};
+    use std::fs::TryLockError;
     let file = open_lock(dir)?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+    match file.try_lock() {
         Ok(()) => Ok(Some(DirLock::new(file))),
-        Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
-        Err(error) => Err(error.into()),
+        Err(TryLockError::WouldBlock) => Ok(None),
+        Err(TryLockError::Error(error)) => Err(error),
     }
 }
 

@@ -3,7 +3,7 @@
 //! A job logs its token and takes a kernel `flock` on a file named after the lock. The kernel releases the
 //! `flock` when the job exits for any reason, so a refusal proves that two jobs run concurrently.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, BufRead, BufReader, Write as _};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{env, thread};
 
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
 use signal_hook::consts::SIGTERM;
 
 use super::context::{Context, lock, monotonic, open_log};
@@ -139,10 +137,10 @@ impl Drop for ShardFlockGuard {
 
 /// Takes the `flock` if it is free, and writes the holder's identity to the file.
 fn try_acquire(file: &File, job: &str) -> io::Result<bool> {
-    match flock(file, FlockOperation::NonBlockingLockExclusive) {
+    match file.try_lock() {
         Ok(()) => file.write_all_at(format!("{job:100}").as_bytes(), 0).map(|()| true),
-        Err(Errno::WOULDBLOCK) => Ok(false),
-        Err(error) => Err(error.into()),
+        Err(TryLockError::WouldBlock) => Ok(false),
+        Err(TryLockError::Error(error)) => Err(error),
     }
 }
 

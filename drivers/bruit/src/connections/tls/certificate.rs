@@ -1,10 +1,13 @@
 //! The name and the life of a certificate, which rustls does not show.
+//!
+//! Only these fields are read here. rustls verifies the certificate.
 
 use std::ops::Range;
 
+use const_oid::db::DB;
+use der::asn1::{AnyRef, GeneralizedTime, ObjectIdentifier, UtcTime};
+use der::{DateTime, Decode, Encode, Reader, SliceReader, Tagged};
 use rustls::pki_types::CertificateDer;
-use x509_parser::objects::{oid_registry, oid2sn};
-use x509_parser::parse_x509_certificate;
 
 use crate::base::text::{harmless, shortened};
 
@@ -25,27 +28,19 @@ pub(super) struct Certificate {
 
 impl Certificate {
     pub(super) fn parse(der: CertificateDer<'static>) -> Result<Self, &'static str> {
-        let (rest, parsed) = parse_x509_certificate(&der).map_err(|_| "is damaged")?;
-        if !rest.is_empty() {
+        let fields = Fields::read(&der).ok_or("is damaged")?;
+        if fields.has_trailer {
             return Err("has trust settings, which bruit does not apply; remove them with `openssl x509`");
         }
 
-        let [start, end] = [parsed.validity().not_before, parsed.validity().not_after];
-        let [start_seconds, end_seconds] =
-            [start, end].map(|time| u64::try_from(time.timestamp()).unwrap_or(0));
-        let algorithm = &parsed.signature_algorithm.algorithm;
-
+        let [start, end] = fields.validity;
+        let subject = distinguished_name(fields.subject).ok_or("is damaged")?;
         Ok(Self {
-            subject: format!(
-                "\"{}\"",
-                harmless(&shortened(&parsed.subject().to_string(), SUBJECT_BYTES_MAX))
-            ),
-            validity: start_seconds..end_seconds,
-            end_date: end.to_datetime().date().to_string(),
-            public_key: parsed.public_key().raw.to_vec(),
-            signature_algorithm: oid2sn(algorithm, oid_registry())
-                .unwrap_or("an unknown algorithm")
-                .to_owned(),
+            subject: format!("\"{}\"", harmless(&shortened(&subject, SUBJECT_BYTES_MAX))),
+            validity: start.unix_duration().as_secs()..end.unix_duration().as_secs(),
+            end_date: format!("{}-{:02}-{:02}", end.year(), end.month(), end.day()),
+            public_key: fields.public_key.to_der().map_err(|_| "is damaged")?,
+            signature_algorithm: DB.by_oid(&fields.algorithm).unwrap_or("an unknown algorithm").to_owned(),
             der,
         })
     }
@@ -59,7 +54,71 @@ impl Certificate {
 /// Returns the first time from `now` at which one of these certificates expires. Those that have expired before
 /// were not needed for the verification.
 pub(super) fn next_expiry(chain: &[CertificateDer<'_>], now: u64) -> u64 {
-    let parsed = chain.iter().filter_map(|der| parse_x509_certificate(der).ok());
-    let ends = parsed.filter_map(|(_, parsed)| u64::try_from(parsed.validity().not_after.timestamp()).ok());
+    let fields = chain.iter().filter_map(|der| Fields::read(der));
+    let ends = fields.map(|fields| fields.validity[1].unix_duration().as_secs());
     ends.filter(|end| *end >= now).min().unwrap_or(u64::MAX)
+}
+
+/// The fields of a certificate that bruit needs (RFC 5280, section 4.1).
+struct Fields<'a> {
+    algorithm: ObjectIdentifier,
+    validity: [DateTime; 2],
+    subject: AnyRef<'a>,
+    public_key: AnyRef<'a>,
+    has_trailer: bool,
+}
+
+impl<'a> Fields<'a> {
+    fn read(bytes: &'a [u8]) -> Option<Self> {
+        let (certificate, trailer) = AnyRef::from_der_partial(bytes).ok()?;
+        let [signed, algorithm, _signature] = *elements(certificate)? else { return None };
+
+        // A certificate of version 1 omits its version.
+        let signed = elements(signed)?;
+        let versionless = &signed[usize::from(signed.first()?.tag().is_context_specific())..];
+        let [_serial, _algorithm, _issuer, validity, subject, public_key, ..] = *versionless else {
+            return None;
+        };
+        let [start, end] = *elements(validity)? else { return None };
+
+        Some(Self {
+            algorithm: elements(algorithm)?.first()?.decode_as().ok()?,
+            validity: [time(start)?, time(end)?],
+            subject,
+            public_key,
+            has_trailer: !trailer.is_empty(),
+        })
+    }
+}
+
+/// Returns the elements of a sequence or a set.
+fn elements(parent: AnyRef<'_>) -> Option<Vec<AnyRef<'_>>> {
+    let mut reader = SliceReader::new(parent.value()).ok()?;
+    let mut elements = Vec::new();
+    while !reader.is_finished() {
+        elements.push(reader.decode().ok()?);
+    }
+    Some(elements)
+}
+
+/// Decodes a time. One before 1970, which the decoder rejects, counts as the start of that year.
+fn time(encoded: AnyRef<'_>) -> Option<DateTime> {
+    let short = encoded.decode_as().map(|time: UtcTime| time.to_date_time());
+    let any = short.or_else(|_| encoded.decode_as().map(|time: GeneralizedTime| time.to_date_time()));
+    any.or_else(|_| DateTime::new(1970, 1, 1, 0, 0, 0)).ok()
+}
+
+/// Formats a name such as `O=shop, CN=root`.
+fn distinguished_name(name: AnyRef<'_>) -> Option<String> {
+    let mut attributes = Vec::new();
+    for set in elements(name)? {
+        for attribute in elements(set)? {
+            let [kind, value] = *elements(attribute)? else { return None };
+            let kind: ObjectIdentifier = kind.decode_as().ok()?;
+            let abbreviation = DB.find_names_for_oid(kind).min_by_key(|name| name.len());
+            let kind = abbreviation.map_or_else(|| kind.to_string(), str::to_uppercase);
+            attributes.push(format!("{kind}={}", String::from_utf8_lossy(value.value())));
+        }
+    }
+    Some(attributes.join(", "))
 }

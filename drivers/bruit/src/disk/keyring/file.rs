@@ -342,9 +342,9 @@ fn lock_directory(path: &Path) -> Option<File> {
 
     let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
-        match rustix::fs::flock(&dir, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
+        match dir.try_lock() {
             Ok(()) => return Some(dir),
-            Err(rustix::io::Errno::WOULDBLOCK) if Instant::now() < deadline => {
+            Err(fs::TryLockError::WouldBlock) if Instant::now() < deadline => {
                 std::thread::sleep(Duration::from_millis(5));
             }
             Err(_) => return None,
