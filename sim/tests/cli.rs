@@ -314,7 +314,7 @@ within = "5s"
 
 [[step]]
 at = "12s"
-op = "cut"
+op = "partition"
 cut = { isolate = { nodes = "n4, n5" } }
 for = "5s"
 

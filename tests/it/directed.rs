@@ -36,7 +36,7 @@ fn spoofer_does_not_attract_the_traffic_of_a_reachable_member() {
     assert_verified(
         "CM18",
         "20s",
-        r#"{ at = "5s", op = "thief", node = "n2", lasts = "8s", answers = true }"#,
+        r#"{ at = "5s", op = "spoof", node = "n2", lasts = "8s", answers = true }"#,
     );
 }
 

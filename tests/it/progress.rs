@@ -156,7 +156,7 @@ fn isolated_lock_holder_stops_before_next_holder_starts() {
     let steps = r#"
         { at = "15s", op = "toggle-lock", node = "n4", name = "job" },
         { at = "16s", op = "expect", that = { holds = { node = "n4", name = "job" } } },
-        { at = "18s", op = "cut", cut = { isolate = { nodes = "n4" } } },
+        { at = "18s", op = "partition", cut = { isolate = { nodes = "n4" } } },
         { at = "18s", op = "toggle-lock", node = "n1", name = "job" },
         { at = "29s", op = "expect", that = { holds = { node = "n1", name = "job" } } },
     "#;

@@ -568,8 +568,7 @@ pub(crate) struct PeerView {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) unreachable: bool,
     /// The ids of the members that have responded at these addresses.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) members: Option<Vec<String>>,
+    pub(crate) members: Vec<String>,
 }
 
 /// The reason why this node considers a member down.

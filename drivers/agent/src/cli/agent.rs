@@ -90,8 +90,7 @@ pub(crate) struct AgentArgs {
     ///
     /// With --persistent-voters=false, a voter without a state directory counts as wiped at each start. The
     /// registers are then lost once all voters restart.
-    #[arg(long, value_name = "BOOL", value_parser = switch, action = ArgAction::Set)]
-    #[arg(num_args = 0..=1, require_equals = true, default_value = "true", default_missing_value = "true")]
+    #[arg(long, value_name = "BOOL", value_parser = switch, action = ArgAction::Set, default_value = "true")]
     pub(crate) persistent_voters: bool,
     /// The duration of the leader's renewals, such as 1s, or `off` for a whole lease. A failover takes about this
     /// long.

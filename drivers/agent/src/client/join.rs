@@ -44,14 +44,13 @@ impl SeedReport {
         let peer = peers.iter().find(|peer| peer.peer == seed);
         let literal = seed.parse::<SocketAddr>().ok();
         let addrs: Vec<_> = peer.into_iter().flat_map(|peer| peer.addrs.clone()).chain(literal).collect();
-        let responders = peer.and_then(|peer| peer.members.as_ref());
 
         // The agent cannot identify the member behind a multicast seed, so any newly joined member counts.
         let is_responder_unknown = addrs.iter().any(|addr| addr.ip().is_multicast());
         let is_at_seed = |member: &&MemberView| {
             addrs.contains(&member.addr)
                 || matches!(member.route, Some(RouteView::At(addr)) if addrs.contains(&addr))
-                || responders.is_some_and(|ids| ids.contains(&member.id))
+                || peer.is_some_and(|peer| peer.members.contains(&member.id))
         };
 
         let others = || live.iter().filter(|member| !member.oneself);

@@ -183,7 +183,7 @@ pub(crate) fn long_members_text(members: &[MemberEntryView]) -> String {
     let row = |member: &MemberEntryView| {
         let [name, state, addr, heard, zone, tags, reached, key] = member_row(member);
         let MemberView { meta, id, incarnation, boot, protocol, .. } = member.member.clone();
-        let protocol = protocol.map_or_else(String::new, versions);
+        let protocol = versions(protocol);
         [name, state, addr, heard, zone, tags, meta, protocol, id, incarnation, boot, reached, key]
     };
 

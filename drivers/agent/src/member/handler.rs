@@ -446,7 +446,7 @@ impl RequestHandler {
             peer: peer.clone(),
             from: from.to_owned(),
             unreachable: !addrs.is_empty() && !addrs.iter().any(is_reachable),
-            members: Some(members(&addrs)),
+            members: members(&addrs),
             addrs,
         };
 

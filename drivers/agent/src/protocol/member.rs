@@ -23,8 +23,7 @@ pub(crate) struct MemberView {
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) boot: String,
     /// The range of protocol versions that the member supports.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) protocol: Option<(u8, u8)>,
+    pub(crate) protocol: (u8, u8),
     /// True for the agent's own member.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) oneself: bool,
@@ -81,7 +80,7 @@ impl MemberView {
             meta: printable(&member.meta),
             tags: member.tags.to_map(),
             boot: format!("{:016x}", member.boot),
-            protocol: Some(member.protocol),
+            protocol: member.protocol,
             oneself: false,
             heard_ms_ago: None,
             gone_ms_ago: None,

@@ -208,7 +208,7 @@ mod tests {
             meta: String::new(),
             tags: BTreeMap::new(),
             boot: String::new(),
-            protocol: None,
+            protocol: (1, 1),
             oneself: number == 1,
             heard_ms_ago: Some(400),
             gone_ms_ago: is_gone.then_some(185_000),

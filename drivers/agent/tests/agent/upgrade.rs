@@ -156,33 +156,24 @@ fn the_siblings_of_a_missing_register_file_are_kept_listed_and_exported() {
 /// A release whose fixture has all three voters.
 struct Release {
     commit: &'static str,
-    /// The further options with which its agents ran.
-    options: &'static [&'static str],
     /// The fence of the lock `job`.
     fence: u64,
 }
 
-const V0_1_4: Release = Release { commit: "79abdd6", options: &[], fence: 1_798_611_383_323_983_873 };
-const V0_1_5: Release =
-    Release { commit: "6a0ba5b", options: &["--persistent-voters"], fence: 1_798_730_883_272_802_305 };
-const V0_1_6: Release =
-    Release { commit: "714179a", options: &["--persistent-voters"], fence: 1_798_820_451_326_099_457 };
-const V0_1_7: Release =
-    Release { commit: "21a4de4", options: &["--persistent-voters"], fence: 1_798_881_432_345_509_889 };
-const V0_1_8: Release =
-    Release { commit: "93b9ac2", options: &["--persistent-voters"], fence: 1_798_946_827_785_994_241 };
-const V0_1_9: Release =
-    Release { commit: "33a2d63", options: &["--persistent-voters"], fence: 1_799_060_360_146_190_337 };
-const V0_1_10: Release =
-    Release { commit: "e35868b", options: &["--persistent-voters"], fence: 1_799_156_276_698_021_889 };
-const V0_2_0: Release = Release { commit: "c49e410", options: &[], fence: 1_799_527_085_920_747_521 };
+const V0_1_4: Release = Release { commit: "79abdd6", fence: 1_798_611_383_323_983_873 };
+const V0_1_5: Release = Release { commit: "6a0ba5b", fence: 1_798_730_883_272_802_305 };
+const V0_1_6: Release = Release { commit: "714179a", fence: 1_798_820_451_326_099_457 };
+const V0_1_7: Release = Release { commit: "21a4de4", fence: 1_798_881_432_345_509_889 };
+const V0_1_8: Release = Release { commit: "93b9ac2", fence: 1_798_946_827_785_994_241 };
+const V0_1_9: Release = Release { commit: "33a2d63", fence: 1_799_060_360_146_190_337 };
+const V0_1_10: Release = Release { commit: "e35868b", fence: 1_799_156_276_698_021_889 };
+const V0_2_0: Release = Release { commit: "c49e410", fence: 1_799_527_085_920_747_521 };
 
 /// Starts these voters on their state directories of a release, with a new encryption key.
 fn start_voters<const N: usize>(release: &Release, dir: &Path, names: [&str; N]) -> [Agent; N] {
     let keyring = dir.join("keyring");
     assert!(bruit().args(["keygen", "--add"]).arg(&keyring).output().expect("it runs").status.success());
     let args = ["--cluster", "fixture", "--voters", "a,b,c", "--keyring", keyring.to_str().expect("UTF-8")];
-    let args = [&args, release.options].concat();
     let settings = format!("{SHORT_LEASE}[registers]\ntrust_disk = true\n");
 
     let mut seed: Option<String> = None;
@@ -410,7 +401,7 @@ fn backup_of_0_2_0_restores_long_registers_a_layered_map_and_values_with_a_ttl()
 
 fn assert_sole_voter_keeps_its_data(release: &Release) {
     let dir = copy_state(release.commit, "state-sole", "s");
-    let args = [&["--cluster", "sole", "--voters", "s"], release.options].concat();
+    let args = ["--cluster", "sole", "--voters", "s"];
     let voter = Agent::start_with(dir.path(), "s", &[], &args, SHORT_LEASE);
 
     for store in ["register", "kv"] {

@@ -246,7 +246,7 @@ impl Connection {
             sender.set_ip(local.ip());
         }
 
-        let greeting = Greeting { sender, dialled: dialled.to, process: hub.process, takes_replies: true };
+        let greeting = Greeting { sender, dialled: dialled.to, process: hub.process };
         frames::put(&mut self.stream.unwritten, &greeting.encode());
         frames::put(&mut self.stream.unwritten, &[]);
         dialled.has_greeted = true;
@@ -259,7 +259,7 @@ impl Connection {
             && std::mem::take(&mut accepted.owes_answer)
         {
             self.stream.unwritten.push(answer as u8);
-            if accepted.is_one_way && accepted.greeting.is_some_and(|greeting| greeting.takes_replies) {
+            if accepted.is_one_way {
                 self.stream.unwritten.push(frames::ONE_WAY);
             }
         }

@@ -11,7 +11,7 @@ pub(super) const FRAME_BYTES_MAX: usize = u16::MAX as usize;
 /// A greeting's length therefore starts with 0, which distinguishes it from a TLS handshake.
 const GREETING_BYTES_MAX: usize = 255;
 const GREETING_PREFIX: &str = "bruit-tcp/1 ";
-/// The last field of a greeting whose sender understands all kinds of [`Reply`].
+/// The last field of a greeting. Without it, a member of 0.2.0 returns no datagrams over the connection.
 const REPLIES_OFFER: &str = "replies";
 
 /// Ends a connection whose transport the receiver does not accept. No TLS record starts with this byte.
@@ -45,8 +45,6 @@ pub(super) struct Greeting {
     pub(super) dialled: SocketAddr,
     /// A random number, by which a process recognises a connection to itself.
     pub(super) process: u64,
-    /// Whether the receiver may return datagrams over this connection.
-    pub(super) takes_replies: bool,
 }
 
 impl Greeting {
@@ -59,8 +57,7 @@ impl Greeting {
         // The scope of an IPv6 address has no meaning on another host.
         let [sender, dialled] =
             [self.sender, self.dialled].map(|addr| SocketAddr::new(addr.ip(), addr.port()));
-        let offer = if self.takes_replies { REPLIES_OFFER } else { "" };
-        format!("{GREETING_PREFIX}{sender} {dialled} {} {offer}", self.process).into_bytes()
+        format!("{GREETING_PREFIX}{sender} {dialled} {} {REPLIES_OFFER}", self.process).into_bytes()
     }
 
     /// Ignores further fields, which a later release may add.
@@ -72,7 +69,7 @@ impl Greeting {
         let sender = addr().filter(|sender: &SocketAddr| !sender.ip().to_canonical().is_unspecified())?;
         let dialled = addr()?;
         let process = fields.next()?.parse().ok()?;
-        Some(Self { sender, dialled, process, takes_replies: fields.next() == Some(REPLIES_OFFER) })
+        Some(Self { sender, dialled, process })
     }
 }
 
@@ -222,12 +219,8 @@ mod tests {
             put(&mut bytes, frame);
         }
 
-        let greeting = Greeting {
-            sender: ([10, 0, 0, 1], 1).into(),
-            dialled: ([10, 0, 0, 2], 2).into(),
-            process: 3,
-            takes_replies: true,
-        };
+        let greeting =
+            Greeting { sender: ([10, 0, 0, 1], 1).into(), dialled: ([10, 0, 0, 2], 2).into(), process: 3 };
         let frames = Decoder::default().feed(&bytes).expect("valid frames");
         assert_eq!(frames, [Frame::Greeting(greeting), Frame::Poll, Frame::Datagram(b"data".to_vec())]);
 

@@ -26,7 +26,11 @@ use crate::tokio::{runtime, stopping};
 ///
 /// A service uses [`from_env`](Self::from_env) and [`connect`](Self::connect).
 /// To set everything in code, use [`Bruit::builder`] and [`start`](Self::start). Either way, the node runs on
-/// a [dedicated thread](Self::dedicated_thread).
+/// a dedicated thread, so it keeps its locks and shards even if a task blocks the application's runtime.
+///
+/// The node outlives that runtime, until its last handle is dropped. A custom [`Runtime`] gets no such thread. A
+/// [custom socket](Self::socket) that uses the application's runtime still stalls when that runtime is blocked, so
+/// give its tasks a runtime of their own.
 #[derive(Clone, Debug)]
 #[must_use = "it does nothing until it is started"]
 pub struct Builder {
@@ -118,17 +122,6 @@ impl Builder {
         Ok(bruit)
     }
 
-    /// Runs the node on a thread of its own, which is the default. The node then keeps its locks and shards even if
-    /// a task blocks the application's runtime.
-    ///
-    /// The node then outlives the application's runtime, until its last handle is dropped. The option has no
-    /// effect with a custom [`Runtime`]. A [custom socket](Self::socket) that uses the application's runtime
-    /// still stalls when that runtime is blocked, so give its tasks a runtime of their own.
-    pub const fn dedicated_thread(mut self) -> Self {
-        self.executor = Executor::Dedicated;
-        self
-    }
-
     /// Runs the node as a task of the current runtime, which saves a thread. The node stops with that runtime.
     ///
     /// **One task that blocks can then starve the node**, even on a multi-thread runtime. The member is suspected,
@@ -142,7 +135,7 @@ impl Builder {
     /// [`spawn_singleton`](Bruit::spawn_singleton) if their runtime has run no task for one lock TTL (15 s in `lan`).
     /// The default is `false`.
     ///
-    /// A node on a [dedicated thread](Self::dedicated_thread) otherwise keeps that work for as long as the runtime is
+    /// A node on a dedicated thread otherwise keeps that work for as long as the runtime is
     /// blocked, and only warns. With this setting the tokens end, and other members take over after the time to stop.
     /// This member takes its share again once the runtime runs.
     pub const fn give_up_if_blocked(mut self, enabled: bool) -> Self {

@@ -92,7 +92,7 @@ impl Callers {
             return Route::Direct;
         }
         // A reply over another transport could expose what TLS protects.
-        if !greeting.takes_replies || protocol != sent {
+        if protocol != sent {
             return Route::OneWay;
         }
 
@@ -172,7 +172,7 @@ mod tests {
     const PRIVATE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(172, 17, 0, 2)), 7_946);
 
     fn call(port: u16, protocol: Protocol) -> Call {
-        let greeting = Greeting { sender: PRIVATE, dialled: PRIVATE, process: 1, takes_replies: true };
+        let greeting = Greeting { sender: PRIVATE, dialled: PRIVATE, process: 1 };
         Call { token: Token(port.into()), greeting, source: ([10, 0, 9, 9], port).into(), protocol }
     }
 
@@ -204,16 +204,12 @@ mod tests {
     }
 
     #[test]
-    fn replies_need_an_offer_and_the_sent_transport() {
+    fn replies_need_the_sent_transport() {
         let now = Instant::now();
         let mut callers = after_failures(Protocol::Tls, Duration::ZERO, now);
-        let mut without_offer = call(1, Protocol::Tls);
-        without_offer.greeting.takes_replies = false;
-
-        for call in [without_offer, call(2, Protocol::Tcp)] {
-            assert_eq!(callers.on_call(call, Protocol::Tls, now), Route::OneWay);
-            assert_eq!(callers.ways_back(call.source).next(), None);
-        }
+        let call = call(2, Protocol::Tcp);
+        assert_eq!(callers.on_call(call, Protocol::Tls, now), Route::OneWay);
+        assert_eq!(callers.ways_back(call.source).next(), None);
     }
 
     #[test]

@@ -22,12 +22,6 @@ macro_rules! names {
     };
 }
 
-impl Op {
-    /// The names of 32 operations, as scenarios and plans spell them. The list does not cover all operations.
-    pub const NAMES: [&'static str; 32] = *Self::ALL_NAMES.first_chunk().expect("the table is longer");
-}
-
-// Add new operations at the end, because the public constant `NAMES` consists of the first 32 entries.
 names! {
     Spawn => "spawn",
     Partition => "partition",

@@ -51,22 +51,8 @@ mod tests {
     use super::Op;
 
     #[test]
-    fn former_name_of_an_operation_is_read_but_not_written() {
+    fn partition_is_read_under_both_field_names() {
         let parse = |text: &str| serde_json::from_str::<Op>(text).expect("the operation is valid");
-        let partition = r#"{"op": "cut", "cut": {"isolate": {"nodes": "n1"}}}"#;
-
-        for (former, name, text) in [
-            ("cut", "partition", partition),
-            ("translate", "nat", r#"{"op": "translate", "node": "n1"}"#),
-            ("face", "interface", r#"{"op": "face", "nodes": "n1"}"#),
-            ("slip", "readdress", r#"{"op": "slip", "node": "n1"}"#),
-            ("thief", "spoof", r#"{"op": "thief", "node": "n1", "lasts": "1s"}"#),
-        ] {
-            let op = parse(&text.replace(former, name));
-            assert_eq!(op, parse(text));
-            let written = serde_json::to_string(&op).expect("an operation can be written");
-            assert!(written.contains(&format!(r#""op":"{name}""#)), "{written}");
-        }
         assert_eq!(parse(r#"{"op": "heal", "partition": 1}"#), parse(r#"{"op": "heal", "cut": 1}"#));
     }
 }
