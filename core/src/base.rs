@@ -12,6 +12,8 @@ pub(crate) mod logarithm;
 pub(crate) mod response_limit;
 pub(crate) mod rng;
 pub(crate) mod round_trip;
+#[doc(hidden)]
+pub mod sorted;
 pub(crate) mod tags;
 pub mod text;
 pub(crate) mod time;

@@ -1,6 +1,6 @@
 //! The body of the fuzz target `files`: corrupted journal segments and state files.
 //!
-//! It is not in `bruit_sim::bytes`, because the simulator does not depend on the drivers. The target and the
+//! It is not in `bruit_rig::bytes`, because that library does not depend on the drivers. The target and the
 //! test that replays its corpus both include this file.
 
 use core::hint::black_box;

@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| bruit_sim::bytes::quorum(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| bruit_rig::bytes::quorum(data));

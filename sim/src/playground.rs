@@ -63,8 +63,11 @@ const NO_CHECKS: &str = "the playground installs no checks";
 /// Creates the simulation and starts its members.
 fn new_sim(plan: &Plan) -> Sim<Member> {
     let config = plan.base_config();
-    let mut sim =
-        Sim::with_applier(plan.seed, Arc::new(move |boot, _| Member::new(boot, &config)), Sim::apply_basic);
+    let mut sim = Sim::with_applier(
+        plan.seed,
+        Arc::new(move |boot, _| Box::new(Member::new(boot, &config))),
+        Sim::apply_basic,
+    );
     crate::faults::start::begin(&mut sim, plan).expect(NO_CHECKS);
     sim
 }

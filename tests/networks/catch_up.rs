@@ -176,7 +176,7 @@ fn write_all(cluster: &mut Cluster<'_>, writes: impl Iterator<Item = Write>) {
 
     for batch in writes.chunks(10_000_usize.div_ceil(bytes_each)) {
         while let Err(rejected) = cluster.command(SENDER, Command::Kv(batch.to_vec())) {
-            assert!(matches!(rejected, Rejected::Busy { .. }), "{rejected}");
+            core::assert_matches!(rejected, Rejected::Busy { .. }, "{rejected}");
             cluster.run_for(1.0);
         }
         cluster.run_for(0.01);

@@ -1,12 +1,13 @@
 //! Whether a cluster has had registers. Members store and gossip this fact, so that lost copies never look
 //! like a new cluster (rule I7).
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::generation::Generation;
 
 /// What is known about earlier registers. Knowledge only grows, so the greater value wins.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) enum RegisterUse {
     /// No registers are known, so the first request creates them.
     #[default]
@@ -28,7 +29,8 @@ impl RegisterUse {
 }
 
 /// A [`RegisterUse`], with the generation in which it was last confirmed. It holds for that whole origin.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct UseOfOrigin {
     pub(crate) generation: Generation,
     pub(crate) level: RegisterUse,

@@ -188,7 +188,8 @@ impl fmt::Display for RosterVersion {
 
 /// The random number that voters have drawn when they last continued a roster by attendance (rule E33). Later changes
 /// keep it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Founding(pub(crate) u64);
 
 impl Founding {

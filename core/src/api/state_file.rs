@@ -155,7 +155,7 @@ mod tests {
             let mut flipped = file.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             let error = boot(1, 1).restore_file(Slot::Kv, Some(&flipped));
-            assert!(matches!(error, Err(ConfigError::DamagedFile { slot: Slot::Kv, .. })), "bit {bit}");
+            core::assert_matches!(error, Err(ConfigError::DamagedFile { slot: Slot::Kv, .. }), "bit {bit}");
         }
 
         assert!((0..file.len()).all(|len| decode(Slot::Kv, &file[..len]).is_err()));

@@ -6,7 +6,6 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::api::roster::{Roster, Seat};
-use crate::base::collections::collect_by_insertion;
 use crate::base::id::NodeId;
 
 /// The initial voters of a cluster, for [`Command::NameVoters`](crate::Command::NameVoters).
@@ -41,7 +40,7 @@ impl Voters {
     }
 
     pub(crate) fn roster(&self) -> Roster {
-        let nodes = collect_by_insertion(self.0.iter().map(|(id, name)| (*id, Seat::voter(name.clone()))));
+        let nodes = self.0.iter().map(|(id, name)| (*id, Seat::voter(name.clone()))).collect();
         Roster { nodes, ..Roster::default() }
     }
 }

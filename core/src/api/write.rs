@@ -1,6 +1,5 @@
 //! A change to one key. Plain data.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -9,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::error::{Field, Rejected};
 use crate::api::expect::Expect;
-use crate::base::collections::collect_by_insertion;
 use crate::base::id::Version;
 use crate::base::key::ENTRY_BYTES;
 use crate::base::limits::{KEY_BYTES_MAX, WRITE_BYTES_MAX};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 
 /// The TTL of a transient value: 100 years. A value with a TTL is not saved.
@@ -85,11 +84,11 @@ impl Write {
     pub(crate) fn last_per_key(
         writes: &[Self],
         version: impl Fn(&str) -> Option<Version>,
-    ) -> Result<BTreeMap<&str, &Self>, Rejected> {
+    ) -> Result<SortedMap<&str, &Self>, Rejected> {
         for write in writes {
             write.validate(version(&write.key))?;
         }
-        Ok(collect_by_insertion(writes.iter().map(|write| (write.key.as_str(), write))))
+        Ok(writes.iter().map(|write| (write.key.as_str(), write)).collect())
     }
 
     /// Returns whether this write would change nothing. `current` is the key's value with its expiry time.

@@ -30,7 +30,8 @@ impl core::error::Error for Resync {}
 
 /// The log of recent changes. An entry identifies the changed key but has no value, so readers see the
 /// current value.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Changes<T> {
     boot: u64,
     /// The number of changes that were evicted from the log.

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::time::Time;
 
@@ -12,7 +12,8 @@ use crate::base::time::Time;
 /// The set is a sorted vector with the earliest deadline last. A node has about ten deadlines in steady
 /// state, and resetting a deadline does not allocate. Even with a thousand concurrent suspicions, setting a
 /// deadline costs only a short `memmove`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Deadlines<K> {
     latest_first: Vec<(Time, K)>,
 }

@@ -3,13 +3,13 @@
 //! The limit keeps one requester from starving the others, and bounds the traffic that a forged request
 //! directs at a victim (rule F6).
 
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::id::NodeId;
 use super::time::{Time, nanos};
+use crate::base::sorted::SortedMap;
 
 /// The number of members that are served at a time. Further members wait until a debt has been repaid.
 const MEMBERS_MAX: usize = 4_096;
@@ -27,7 +27,8 @@ impl Allowance {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Debt {
     bytes: usize,
     at: Time,
@@ -41,16 +42,17 @@ impl Debt {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct ResponseLimit {
-    debts: BTreeMap<NodeId, Debt>,
+    debts: SortedMap<NodeId, Debt>,
     /// When the repaid debts were last removed.
     cleaned_at: Time,
 }
 
 impl ResponseLimit {
     pub(crate) const fn new() -> Self {
-        Self { debts: BTreeMap::new(), cleaned_at: Time::ZERO }
+        Self { debts: SortedMap::new(), cleaned_at: Time::ZERO }
     }
 
     /// Returns how much of its allowance a member has used.

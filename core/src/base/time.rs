@@ -87,7 +87,8 @@ impl fmt::Display for Time {
 }
 
 /// The wall clock, extrapolated from one reading with the monotonic clock.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct WallClock {
     reading: u64,
     read_at: Time,

@@ -27,15 +27,15 @@ mod set;
 #[cfg(test)]
 mod tests;
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::boot::Phase;
 use crate::api::command::{Answer, Write};
 use crate::api::error::{Field, Rejected};
 use crate::base::limits::{NAME_BYTES_MAX, SHARD_SETS_MAX, SHARDS_IN_ALL_MAX, SHARDS_MAX};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::coordination::locks::Locks;
 use crate::data::store::Store;
@@ -62,9 +62,10 @@ pub(crate) struct Services<'a> {
 }
 
 /// The open shard sets of one node.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Shards {
-    sets: BTreeMap<String, OpenSet>,
+    sets: SortedMap<String, OpenSet>,
     /// The version of the view, whether a leader was known, and whether this member's link was bad, at the
     /// end of the last event.
     inputs: (u64, bool, bool),

@@ -1,13 +1,13 @@
 //! Tells when changes are on the disk, for the flushes of the KV store and the local map (rules D7 and D14).
 
-use alloc::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::Slot;
+use crate::base::sorted::SortedMap;
 
 /// The progress of the disk, in numbers of changes. `stored <= submitted <= changed`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Durability {
     changed: u64,
     submitted: u64,
@@ -15,7 +15,7 @@ pub(super) struct Durability {
     /// The changes for which a flush waits.
     requested: u64,
     /// The serial of the latest write of each slot, until it is confirmed.
-    unconfirmed: BTreeMap<Slot, u64>,
+    unconfirmed: SortedMap<Slot, u64>,
 }
 
 impl Durability {

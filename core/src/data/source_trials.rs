@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::backoff::Backoff;
 use crate::base::time::Time;
@@ -13,7 +13,8 @@ use crate::base::time::Time;
 /// The pause between two trials grows to this multiple of the first one.
 const PAUSE_GROWTH_MAX: u32 = 64;
 
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct SourceTrials {
     last_at: Time,
     pause: Duration,

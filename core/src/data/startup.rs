@@ -15,7 +15,7 @@ mod tests;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::config::Config;
 use crate::api::readiness::SyncWait;
@@ -31,7 +31,8 @@ const REFUSAL_INTERVALS: u32 = 20;
 /// The longest wait for members that have not been reached.
 const WAIT_FOR_CLUSTER_MAX: Duration = Duration::from_secs(12);
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) enum Stage {
     /// The node is not running, or has no data layer.
     #[default]
@@ -59,7 +60,8 @@ pub(crate) enum Contact {
 }
 
 /// Evidence that no key is missing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) enum Proof {
     /// A synced member has confirmed the table.
     Partner,
@@ -101,7 +103,8 @@ pub(crate) enum Step {
 }
 
 /// The progress of a member's start.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Startup {
     stage: Stage,
     /// Whether the application has declared that the cluster is new. It counts for one start.

@@ -2,10 +2,10 @@
 //!
 //! Members of all releases must compute the same results, so nothing in this file may change its output.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, hash64};
+use crate::base::sorted::SortedMap;
 
 /// Chooses members for keys, for example the servers of a cache or the replicas of a record.
 ///
@@ -45,7 +45,7 @@ impl Placement {
     /// counts as one zone. The order of the members does not matter.
     #[must_use]
     pub fn new<Z: Ord>(members: impl IntoIterator<Item = (NodeId, Z, u16)>) -> Self {
-        let mut zones = BTreeMap::new();
+        let mut zones = SortedMap::new();
         let mut candidates = Vec::new();
         for (id, zone, weight) in members.into_iter().filter(|(_, _, weight)| *weight > 0) {
             let next = zones.len();

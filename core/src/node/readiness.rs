@@ -170,6 +170,6 @@ mod tests {
     #[test]
     fn member_stays_isolated_after_removing_one_of_two_failed_peers() {
         let readiness = readiness_after(&[2, 3], 1, Command::RemovePeer(NodeId(2)));
-        assert!(matches!(readiness, Readiness::Isolated { .. }), "{readiness:?}");
+        core::assert_matches!(readiness, Readiness::Isolated { .. });
     }
 }

@@ -17,7 +17,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::backoff::Backoff;
 use crate::base::round_trip::RoundTrip;
@@ -50,7 +50,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 const BURST_TIME: Duration = Duration::from_millis(4);
 
 /// A datagram that is in flight, or that follows one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Record {
     pub(crate) marker: Option<u32>,
     /// The number of transmissions that were complete with this datagram.
@@ -73,7 +74,8 @@ pub(crate) struct Echo {
 }
 
 /// The congestion state of the path to one member.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Path {
     /// The records have consecutive numbers, from `first_record`.
     records: VecDeque<Record>,

@@ -21,7 +21,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::action::Action;
 use crate::api::error::{DecodeError, Misbehavior};
@@ -32,7 +32,8 @@ use crate::base::time::Time;
 use crate::wire::{self, Datagram, HeaderPrefix, Message};
 
 /// The header fields, latest sequence number and encryption state for this process's datagrams.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Link {
     cluster: u64,
     id: NodeId,

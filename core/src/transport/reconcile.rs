@@ -35,7 +35,7 @@ pub(crate) use tree::{Fingerprints, Part, Tree, Union, id_at, position};
 
 use core::net::SocketAddr;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -88,7 +88,8 @@ pub(crate) enum PushResult {
 }
 
 /// The peer in an anti-entropy exchange, and its address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
     pub(crate) addr: SocketAddr,

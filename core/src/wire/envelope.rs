@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::checksum;
 use super::codec::{Put, Reader};
@@ -85,7 +85,8 @@ impl Header {
 /// The start of the header, which all datagrams of one incarnation share, with its checksum.
 ///
 /// Encoding and checksumming the prefix only once saves a third of the CPU time of a small datagram.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct HeaderPrefix {
     bytes: [[u8; 4]; PREFIX_BYTES / 4],
     /// The checksum of the first [`CHECKSUMMED_BYTES`].

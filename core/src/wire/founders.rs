@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::codec::Put as _;
 use super::sizes::{FOUNDER_BYTES, FOUNDERS_MAX};
@@ -10,7 +10,8 @@ use super::sizes::{FOUNDER_BYTES, FOUNDERS_MAX};
 pub(super) const FOUNDERS_TAG: u8 = 4;
 
 /// The processes of the voters that were running when a roster was created or forced.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Founders {
     boot_prefixes: Vec<u8>,
 }

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::codec::Put as _;
 use super::sizes::MESSAGE_BYTES;
@@ -54,7 +54,8 @@ impl fmt::Display for LeaseTrailer<'_> {
 }
 
 /// The summary of the locks whose names hash to the same index.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Counter {
     /// The number of locks that may be held, up to [`SATURATED`](Self::SATURATED).
     pub(crate) count: u8,
@@ -81,7 +82,8 @@ impl Counter {
 /// the wire, one byte each, so that the leader need not encode them again after each change.
 ///
 /// Trailing zeros are omitted, which gives equal summaries equal bytes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct LockSummary(Vec<u8>);
 
 impl LockSummary {

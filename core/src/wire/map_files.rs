@@ -1,12 +1,12 @@
 //! The two slots of a member map: a snapshot, and the changes since it was written (rule D7).
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::codec::Reader;
 use super::error::DecodeError;
 use super::map::{Part, Segment};
 use crate::base::id::hash64;
+use crate::base::sorted::SortedSet;
 
 /// A stored member map.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +41,7 @@ impl<'a> MapFiles<'a> {
     /// Iterates over the latest entry of each key, in the order of the writes.
     pub fn parts(self) -> impl Iterator<Item = Part<'a>> {
         let changes = move || self.changes.into_iter().flat_map(Segment::parts);
-        let changed_keys: BTreeSet<&str> = changes().map(|part| part.key).collect();
+        let changed_keys: SortedSet<&str> = changes().map(|part| part.key).collect();
         self.snapshot.parts().filter(move |part| !changed_keys.contains(part.key)).chain(changes())
     }
 

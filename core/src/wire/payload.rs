@@ -5,12 +5,13 @@
 
 use core::fmt;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::{Incarnation, MessageId, NodeId, hash64};
 
 /// The id of a relayed payload. It is serialised as a [`MessageId`], as on the wire.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 #[serde(from = "MessageId", into = "MessageId")]
 pub(crate) enum Payload {
     /// An application's broadcast.
@@ -20,7 +21,8 @@ pub(crate) enum Payload {
 }
 
 /// The id of a relayed store write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 #[serde(from = "MessageId", into = "MessageId")]
 pub(crate) struct StoreWrite {
     /// The owner of the map, or the sender of the KV entries.

@@ -8,11 +8,12 @@ use super::*;
 use crate::base::id::{Incarnation, MemberState, MessageId, NodeId, Rank};
 use crate::base::key_id::KeyId;
 use alloc::borrow::ToOwned;
-use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use std::fs;
 use std::path::Path;
+
+use crate::base::sorted::SortedSet;
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -86,7 +87,7 @@ fn envelope_matches_golden_bytes() {
 
 /// The message kinds whose golden bytes have been checked.
 #[derive(Default)]
-struct GoldenChecker(BTreeSet<Kind>);
+struct GoldenChecker(SortedSet<Kind>);
 
 impl GoldenChecker {
     /// Checks a message's encoding, trace text and round trip, and records its kind.

@@ -4,7 +4,7 @@ mod backend;
 mod files;
 mod outlet;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bruit_core::KeyIds;
 use bruit_core::app::AppState;
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Event, KeyId, Node, Outbox, Phase, Readiness, Time};
 
 use crate::base::trouble::Trouble;
@@ -57,7 +58,7 @@ pub struct Host<A> {
     /// Whether `receive` has left datagrams in a socket. An edge-triggered poller does not report them again.
     has_unread_datagrams: bool,
     /// The time of the first error of each socket whose latest reads have all failed.
-    failing_since: BTreeMap<Port, Time>,
+    failing_since: SortedMap<Port, Time>,
     buffer: Vec<u8>,
     out: Outbox,
     resources: Resources,
@@ -92,7 +93,7 @@ impl<A: App> Host<A> {
         let mut host = Self {
             app,
             state: AppState::default(),
-            failing_since: BTreeMap::new(),
+            failing_since: SortedMap::new(),
             shutdown_deadline: None,
             has_unread_datagrams: false,
             buffer: Vec::new(),

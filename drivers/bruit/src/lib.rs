@@ -36,7 +36,8 @@
 //!
 //! # Cargo features
 //!
-//! - `udp` (default): the blocking API, in the module `udp` and at the root of the crate.
+//! - `udp` (default): the blocking API, in the module `udp` and at the root of the crate. A [`host::Host`] needs no
+//!   feature.
 //! - `tokio`: the async API, in the module `tokio`.
 //! - `cron`: `Schedule::cron`, for crontab expressions with time zones.
 //! - `tcp`: the transport over TCP.
@@ -44,11 +45,12 @@
 //! - `tls-ring`: the same with ring. **Choose it if your application's own rustls uses ring**, because rustls
 //!   panics in `ClientConfig::builder()` if both providers are enabled and none is installed.
 //! - `tls-no-provider`: the same, for an application that installs a rustls `CryptoProvider` itself.
+//! - `replay`: makes a [`Node`](core::Node) deserialisable, which lengthens the build.
 //! - `guides`: adds the manual to this documentation, as the module `guides`. It starts with a tutorial.
 #![forbid(unsafe_code)]
 #![expect(clippy::std_instead_of_core, reason = "drivers are built on std, and one spelling reads better")]
 #![cfg_attr(
-    not(all(feature = "udp", feature = "tokio")),
+    not(all(feature = "udp", feature = "tokio", feature = "replay")),
     allow(
         dead_code,
         unreachable_pub,
@@ -76,6 +78,7 @@ mod platform;
 mod schedule;
 #[macro_use]
 mod setup;
+mod builder;
 mod socket;
 mod subscriptions;
 
@@ -87,11 +90,12 @@ pub mod tokio;
 #[cfg(feature = "udp")]
 pub mod udp;
 
+pub use builder::Builder;
 pub use names::*;
 #[cfg(feature = "udp")]
 #[doc(inline)]
 pub use udp::{
-    Admin, Bruit, Builder, Follow, Kv, KvWatch, LiveViews, Lock, Messages, Notices, RegisterWatch, Registers,
+    Admin, Bruit, Follow, Kv, KvWatch, LiveViews, Lock, Messages, Notices, RegisterWatch, Registers,
     Responses, Run, Shard, ShardTasks, Shards, Singleton, SingletonTask, Views,
 };
 

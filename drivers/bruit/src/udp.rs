@@ -72,11 +72,11 @@ mod shards;
 mod views;
 mod wake;
 
+pub use crate::builder::Builder;
 pub use crate::subscriptions::messages::Messages;
 pub use crate::subscriptions::notices::Notices;
 pub use crate::subscriptions::responses::Responses;
 pub use admin::Admin;
-pub use builder::Builder;
 pub use follow::{Follow, KvWatch};
 pub use handle::Bruit;
 pub use kv::Kv;

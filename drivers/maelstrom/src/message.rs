@@ -170,12 +170,6 @@ fn summary(bytes: &[u8]) -> String {
     }
 }
 
-/// Extracts the datagram from a line, if there is one.
-pub(crate) fn extract_datagram(line: &str) -> Option<Vec<u8>> {
-    let message = Message::parse(line.as_bytes()).ok()?;
-    decode(&message.field::<String>("data")?)
-}
-
 /// Decodes the field `data` of a line that carries a datagram.
 pub(crate) fn decode(data: &str) -> Option<Vec<u8>> {
     BASE64.decode(data.as_bytes()).ok()
@@ -231,6 +225,8 @@ mod tests {
     fn a_datagram_survives_encoding_as_a_json_line() {
         let text = datagram("n1", "n2", b"foo");
         assert_eq!(text, r#"{"src":"n1","dest":"n2","body":{"type":"bruit","says":"","data":"Zm9v"}}"#);
+        let extract_datagram =
+            |line: &str| decode(&Message::parse(line.as_bytes()).ok()?.field::<String>("data")?);
         assert_eq!(extract_datagram(&text).as_deref(), Some(b"foo".as_slice()));
         assert_eq!(extract_datagram(&text.replace("Zm9v", "Zm9")), None);
     }

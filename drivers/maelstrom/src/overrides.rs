@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn every_setting_can_be_given_as_json() {
-        let presets = Preset::ALL.map(Preset::config);
+        let presets: Vec<_> =
+            <Preset as clap::ValueEnum>::value_variants().iter().map(|preset| preset.config()).collect();
         for (base, target) in presets.iter().flat_map(|base| presets.iter().map(move |target| (base, target)))
         {
             let tree = serde_json::to_value(target).expect("settings are JSON");

@@ -1,8 +1,9 @@
 //! Evaluation counts of the checks. A check that evaluated no case in a run proves nothing about that run.
 
 use core::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
+
+use bruit_core::sorted::SortedMap;
 
 use super::Exemption;
 use crate::kernel::Violation;
@@ -17,7 +18,7 @@ pub struct Audit {
     /// The first miss of each timed check, or `None` if a miss fails the run.
     misses: Rc<RefCell<Option<Vec<Violation>>>>,
     /// How many violations of each check each exemption has suppressed.
-    suppressed: Rc<RefCell<BTreeMap<(Exemption, &'static str), u64>>>,
+    suppressed: Rc<RefCell<SortedMap<(Exemption, &'static str), u64>>>,
 }
 
 impl Audit {
@@ -38,7 +39,8 @@ impl Audit {
     }
 
     /// Counts a case that the liveness oracle has evaluated for this check.
-    pub(crate) fn count(&self, id: &str) {
+    #[doc(hidden)]
+    pub fn count(&self, id: &str) {
         let counter = self.counter_of(id).expect("the oracle names only existing checks");
         counter.set(counter.get() + 1);
     }
@@ -65,15 +67,18 @@ impl Audit {
         Ok(())
     }
 
-    pub(crate) fn misses(&self) -> Vec<Violation> {
+    #[doc(hidden)]
+    pub fn misses(&self) -> Vec<Violation> {
         self.misses.borrow().clone().unwrap_or_default()
     }
 
-    pub(crate) fn count_suppressed(&self, check: &'static str, exemption: Exemption) {
+    #[doc(hidden)]
+    pub fn count_suppressed(&self, check: &'static str, exemption: Exemption) {
         *self.suppressed.borrow_mut().entry((exemption, check)).or_default() += 1;
     }
 
-    pub(crate) fn suppressed(&self) -> BTreeMap<(Exemption, &'static str), u64> {
+    #[doc(hidden)]
+    pub fn suppressed(&self) -> SortedMap<(Exemption, &'static str), u64> {
         self.suppressed.borrow().clone()
     }
 }

@@ -2,10 +2,10 @@
 //! or keys.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::election::Leadership;
 use bruit_core::limits::LOCK_TOKENS;
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Command, MemberChange, Notice, Time};
 
 use super::nodes::Nodes;
@@ -20,10 +20,10 @@ pub(super) const LATENESS_MAX: Duration = Duration::from_millis(50);
 #[derive(Clone, Debug, Default)]
 pub(super) struct Changes {
     pub(super) latest: Time,
-    pub(super) failing_disks: BTreeSet<Index>,
-    lease_tokens: BTreeMap<Index, u64>,
+    pub(super) failing_disks: SortedSet<Index>,
+    lease_tokens: SortedMap<Index, u64>,
     /// The highest token that was submitted as a fence for each lock.
-    pub(super) fences: BTreeMap<u64, u64>,
+    pub(super) fences: SortedMap<u64, u64>,
 }
 
 impl Changes {

@@ -14,7 +14,7 @@ pub(super) use availability::Availability;
 pub(super) use exclusion::Exclusion;
 pub(super) use handover::Handover;
 pub(super) use leaders::Leaders;
-pub(crate) use leaders::is_last_tiny_token;
+pub use leaders::is_last_tiny_token;
 pub(super) use locks::{Holders, LockLiveness, LockTokens};
 pub(super) use progress::LockProgress;
 pub(super) use stop::TimeToStop;

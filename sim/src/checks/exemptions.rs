@@ -10,13 +10,14 @@ macro_rules! exemptions {
         liveness { $($(#[$liveness_doc:meta])* $liveness:ident,)* }
     ) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub(crate) enum Exemption {
+        #[doc(hidden)]
+        pub enum Exemption {
             $($(#[$safety_doc])* $safety,)*
             $($(#[$liveness_doc])* $liveness,)*
         }
 
         /// The names of the exemptions, each with its quotation if it applies to a safety check.
-        pub(crate) const EXEMPTIONS: &[(&str, Option<&str>)] =
+        pub const EXEMPTIONS: &[(&str, Option<&str>)] =
             &[$((stringify!($safety), Some($sentence)),)* $((stringify!($liveness), None),)*];
     };
 }

@@ -2,8 +2,9 @@
 //! losses.
 
 use core::ops::RangeInclusive;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use bruit_core::sorted::SortedMap;
 use bruit_core::{
     Answer, Broadcast, Command, Config, MemberState, MessageId, NodeId, Notice, Slot, Time, Version,
     broadcast::PersistSeen,
@@ -37,7 +38,7 @@ pub(crate) struct Receiver {
     /// The number of the current boot, counted from 0. It distinguishes boots that start at the same time.
     pub(crate) boot: u32,
     /// The time of the first delivery of each message, and how often it was delivered.
-    delivered: BTreeMap<MessageId, (Time, u32)>,
+    delivered: SortedMap<MessageId, (Time, u32)>,
     /// The deliveries since the disk was last empty, in order.
     log: Vec<MessageId>,
     /// The pending disk writes of delivered message ids. Each has a serial number, and the number of `log`
@@ -46,9 +47,9 @@ pub(crate) struct Receiver {
     /// How many entries of `log` are recorded on disk.
     durable: usize,
     /// The ranges that were reported as lost in the current boot.
-    lost: BTreeMap<(NodeId, u64), Vec<RangeInclusive<u64>>>,
+    lost: SortedMap<(NodeId, u64), Vec<RangeInclusive<u64>>>,
     /// The latest delivery from each origin in the current boot.
-    latest: BTreeMap<NodeId, MessageId>,
+    latest: SortedMap<NodeId, MessageId>,
     /// The latest message that this process has sent in any boot.
     pub(crate) last_sent: Option<MessageId>,
     /// The start of the current boot, if that boot restored its record of deliveries from disk.
@@ -126,22 +127,22 @@ impl Receiver {
 /// All broadcasts of a run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Messages {
-    sent: BTreeMap<MessageId, Sent>,
+    sent: SortedMap<MessageId, Sent>,
     receivers: Vec<Receiver>,
     /// The queries, each with the boot that sent it. Queries share the sequence numbers of messages, but are
     /// not delivered.
-    queries: BTreeMap<MessageId, u32>,
+    queries: SortedMap<MessageId, u32>,
     /// The delivery history in the latest snapshot of each id.
-    saved: BTreeMap<NodeId, Receiver>,
+    saved: SortedMap<NodeId, Receiver>,
     /// The broadcast command that each process is handling, with the message id once the message is delivered
     /// locally.
-    pending_broadcast: BTreeMap<Index, (Broadcast, Option<MessageId>)>,
+    pending_broadcast: SortedMap<Index, (Broadcast, Option<MessageId>)>,
     /// When a message was last accepted, or the store was last written.
     pub(crate) last_activity: Option<Time>,
     /// The bytes of all payloads that were accepted.
     pub(crate) bytes: u64,
     /// The version of each process's member map.
-    maps: BTreeMap<Index, Version>,
+    maps: SortedMap<Index, Version>,
 }
 
 impl Messages {

@@ -180,7 +180,7 @@ pub trait Nodes {
 
 /// Returns whether the cluster is quiescent: all members have equal tables, and no member waits for a
 /// message. A message that is missing in this state never arrives.
-pub(crate) fn is_quiescent(nodes: &dyn Nodes) -> bool {
+pub fn is_quiescent(nodes: &dyn Nodes) -> bool {
     let members = || (0..nodes.len()).map(Index::new).filter(|index| nodes.is_member(*index));
     if !have_equal_kv(members().filter_map(|index| nodes.node(index))) {
         return false;

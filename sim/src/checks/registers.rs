@@ -15,9 +15,9 @@ mod silence;
 mod traffic;
 
 pub(super) use copies::KeptCopies;
-pub(crate) use data_loss::{DataLoss, starts_history};
+pub use data_loss::{DataLoss, starts_history};
 pub(super) use linearizable::Linearizable;
-pub(crate) use operation::is_committed;
+pub use operation::is_committed;
 pub(super) use outages::JustifiedOutages;
 pub(super) use progress::RegisterProgress;
 pub(super) use removals::SafeRemovals;

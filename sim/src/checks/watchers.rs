@@ -5,6 +5,7 @@ use core::marker::PhantomData;
 use std::collections::BTreeMap;
 
 use bruit_core::kv::Cursor;
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Node, Notice};
 
 use crate::base::Index;
@@ -85,7 +86,7 @@ impl Table for KvStore {
 /// values must equal the node's values.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watched<T> {
-    watchers: BTreeMap<Index, (Cursor, Values)>,
+    watchers: SortedMap<Index, (Cursor, Values)>,
     table: PhantomData<T>,
 }
 

@@ -7,8 +7,8 @@ mod forgeries;
 mod voters;
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::wire::{cluster_tag, open};
 use bruit_core::{Admission, Command, Node, NodeId, Notice, Phase, Rejected, Time};
 
@@ -89,9 +89,9 @@ const TOLERATED_LOSS_PPM: u32 = 100_000;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct World {
     histories: Vec<History>,
-    by_id: BTreeMap<NodeId, Vec<Index>>,
+    by_id: SortedMap<NodeId, Vec<Index>>,
     /// The ids for which a process has resumed from a snapshot.
-    resumed_ids: BTreeSet<NodeId>,
+    resumed_ids: SortedSet<NodeId>,
     pub(super) admissions: Admissions,
     pub(crate) forgeries: Forgeries,
     /// For each pair of processes, the time until which they were partitioned, or `Time::MAX` while they are.
@@ -111,25 +111,25 @@ pub(crate) struct World {
     /// The history of the process that is handling a join command, from before that command.
     before_join: Option<History>,
     /// The ids for which `RemovePeer` was issued.
-    removals: BTreeSet<NodeId>,
+    removals: SortedSet<NodeId>,
     /// For each process that has changed its address, the senders that have reached it since then. A sender
     /// is removed when its own address changes.
-    reached: BTreeMap<Index, BTreeSet<Index>>,
+    reached: SortedMap<Index, SortedSet<Index>>,
     /// The links that currently work in only one direction, as pairs of sender and receiver.
     one_way_links: Vec<(Index, Index)>,
     /// When each of those processes last changed its address.
-    moved_at: BTreeMap<Index, Time>,
+    moved_at: SortedMap<Index, Time>,
     pub(super) changes: Changes,
     pub(super) delays: DelayHistory,
     pub(super) voters: VoterHistory,
     /// The history of packet loss at any rate. Long delays do not count as loss here.
     any_loss: LossHistory,
     /// The processes with a bandwidth limit or a simulated processing time per event.
-    limited: BTreeSet<Index>,
+    limited: SortedSet<Index>,
     /// The round-trip time that the checks' time limits assume.
     round_trip: Duration,
     /// The processes that report a bad link. Check CM2 verifies that an injected fault is the cause.
-    bad_links: BTreeSet<Index>,
+    bad_links: SortedSet<Index>,
 }
 
 impl World {
@@ -213,7 +213,7 @@ impl World {
                 for senders in self.reached.values_mut() {
                     senders.remove(&node);
                 }
-                self.reached.insert(node, BTreeSet::new());
+                self.reached.insert(node, SortedSet::new());
                 self.moved_at.insert(node, at);
             }
             Happening::Delivered { from, to, sent, bytes, .. } => {

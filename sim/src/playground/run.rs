@@ -7,9 +7,12 @@ use core::time::Duration;
 
 use super::CLICK_DELAY;
 use super::address::{Address, Click};
-use crate::base::{Index, span};
+use crate::base::{Index, panics, span};
+use crate::checks::Checks;
+use crate::faults::start::begin;
+use crate::faults::trial::{self, Observers, Outcome};
 use crate::faults::{Act, DELAY, Field, Plan, Preset, Setting};
-use crate::kernel::Op;
+use crate::kernel::{Op, Violation};
 use crate::network::{Link, NetworkConfig};
 use crate::process::Epochs;
 
@@ -212,6 +215,23 @@ impl Run {
             stay_down: Vec::new(),
             acts,
         }
+    }
+
+    /// Runs the plan with all checks until its last action has taken effect, or until the time in the URL.
+    #[must_use]
+    pub fn run(&self, observers: Observers) -> Outcome {
+        let plan = self.plan();
+        let mut sim = trial::nodes_for(plan.seed, plan.config(), plan.acts.iter().map(|act| &act.op));
+        for observer in observers {
+            sim.check(observer);
+        }
+
+        let checks = Checks::new(&plan.config(), trial::ROUND_TRIP, 0);
+        let audit = checks.audit();
+        sim.check(checks);
+        let result = panics::catch(|| begin(&mut sim, &plan).and_then(|()| sim.run_for(plan.safety)));
+        let result = result.unwrap_or_else(|text| Err(Violation::new("panic", sim.now(), text)));
+        Outcome::of(&sim, &audit, result)
     }
 
     fn voters(&self) -> u32 {

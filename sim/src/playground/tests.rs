@@ -53,7 +53,7 @@ fn frame_contains_the_current_state_of_the_cluster() {
 fn plan_built_from_a_url_produces_the_same_trace_as_the_page() {
     let text = "nodes=5&seed=9&9s=cut:n4,n5&12s=say:n1:one&15s=lock:n5:door&16s=write:n2:k:v&30s=heal&32s=crash:n1&until=40s";
     let address: Address = text.parse().expect("an address");
-    let outcome = trial::run(&address.plan(), Vec::new());
+    let outcome = Run::from(address).run(Vec::new());
     assert_eq!(outcome.verdict, trial::Verdict::Passed);
     let frame = last_response(&[&format!("open {text}"), "run 40000"]);
     assert_eq!(frame["trace"], trial::hash_text(outcome.trace.seconds()[39]));
@@ -78,7 +78,7 @@ fn shards_are_reassigned_when_the_available_members_change() {
     }
 
     assert_eq!(playground.run.to_string(), text);
-    let outcome = trial::run(&playground.run.plan(), Vec::new());
+    let outcome = playground.run.run(Vec::new());
     assert_eq!(outcome.verdict, trial::Verdict::Passed);
     assert_eq!(frame["trace"], trial::hash_text(outcome.trace.seconds()[64]));
     assert!(text.parse::<Address>().is_err_and(|error| error.contains("`Run`")));

@@ -10,7 +10,7 @@ use super::{Condition, Expectation, Scenario};
 use crate::base::{Index, panics, span};
 use crate::checks::Checks;
 use crate::faults::overrides;
-use crate::faults::trial::{self, Outcome, Verdict};
+use crate::faults::trial::{self, Observers, Outcome};
 use crate::kernel::{Check, Cluster, Happening, Sim, Violation};
 use crate::network::{Delay, Link, Loss, Lost};
 use crate::process::Status;
@@ -21,7 +21,7 @@ use crate::process::Status;
 /// A panic in a node or a check is reported as a violation with the id `panic`. To learn of steps that a
 /// member rejected, pass [`Rejections`](super::Rejections) as a check.
 #[must_use]
-pub fn run(scenario: &Scenario, seed: u64, extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>) -> Outcome {
+pub fn run(scenario: &Scenario, seed: u64, extra_checks: Observers) -> Outcome {
     run_in(&mut simulation(scenario, seed), scenario, extra_checks)
 }
 
@@ -29,7 +29,7 @@ pub fn run(scenario: &Scenario, seed: u64, extra_checks: Vec<Box<dyn Check<Clust
 pub(crate) fn run_recording_losses(
     scenario: &Scenario,
     seed: u64,
-    extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>,
+    extra_checks: Observers,
 ) -> (Outcome, Vec<Lost>) {
     let mut sim = simulation(scenario, seed);
     sim.record_losses();
@@ -52,11 +52,7 @@ fn simulation(scenario: &Scenario, seed: u64) -> Sim<Node> {
     trial::nodes_for(seed, config(scenario), scenario.steps.iter().map(|step| &step.op))
 }
 
-fn run_in(
-    sim: &mut Sim<Node>,
-    scenario: &Scenario,
-    extra_checks: Vec<Box<dyn Check<Cluster<Node>>>>,
-) -> Outcome {
+fn run_in(sim: &mut Sim<Node>, scenario: &Scenario, extra_checks: Observers) -> Outcome {
     let config = config(scenario);
     for check in extra_checks {
         sim.check(check);
@@ -78,22 +74,7 @@ fn run_in(
 
     let result = panics::catch(|| run_steps(sim, scenario));
     let result = result.unwrap_or_else(|text| Err(Violation::new("panic", sim.now(), text)));
-    let verdict = result.map_or_else(Verdict::Violated, |()| Verdict::Passed);
-
-    let trace = sim.trace().clone();
-    let simulated = sim.now().since(Time::ZERO);
-    let counters = *sim.cluster().counters();
-    let judged = audit.counts().collect();
-    Outcome {
-        verdict,
-        trace,
-        simulated,
-        healed_in: healed_in.get(),
-        counters,
-        applied: sim.applied(),
-        expected: None,
-        judged,
-    }
+    Outcome { healed_in: healed_in.get(), ..Outcome::of(sim, &audit, result) }
 }
 
 fn run_steps(sim: &mut Sim<Node>, scenario: &Scenario) -> Result<(), Violation> {

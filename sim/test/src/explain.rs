@@ -15,11 +15,11 @@ mod silence;
 mod verdicts;
 
 use core::cell::RefCell;
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bruit_core::election::Leadership;
 use bruit_core::requests::RequestFailure;
+use bruit_core::sorted::SortedSet;
 use bruit_core::text::escaped;
 use bruit_core::{Command, MemberChange, Notice, Time};
 
@@ -65,7 +65,7 @@ struct Record {
     registers: RegisterCalls,
     link_faults: LinkFaults,
     shows_deliveries: bool,
-    leaders: BTreeSet<Index>,
+    leaders: SortedSet<Index>,
     /// The number of processes that started at time zero.
     members: usize,
     /// The input that the current process is handling.
@@ -408,7 +408,7 @@ fn wrap(line: &str) -> String {
 }
 
 /// Returns the processes that a violation names.
-fn concerned(violation: &Violation) -> BTreeSet<Index> {
+fn concerned(violation: &Violation) -> SortedSet<Index> {
     let words = violation.text.split(|c: char| !c.is_ascii_alphanumeric());
     let named = words.filter_map(|word| word.strip_prefix('n')?.parse::<u32>().ok()?.checked_sub(1));
     named.map(Index).chain(violation.node).collect()

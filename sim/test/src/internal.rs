@@ -2,7 +2,7 @@
 //!
 //! Each module here mirrors one of this crate, and exports its items that are `pub` but hidden.
 
-pub use crate::kernel::cluster::ProcessEntry;
+pub use crate::kernel::cluster::{ClusterFields, ProcessEntry};
 pub use crate::network::topology::Topology;
 pub use crate::process::host::{Archive, Disk, Host};
 pub use crate::process::writer::Writer;

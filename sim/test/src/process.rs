@@ -19,6 +19,8 @@ mod transmit;
 mod wall;
 pub(crate) mod writer;
 
+use core::any::Any;
+use core::fmt;
 use core::net::SocketAddr;
 
 use bruit_core::{Command, Event, Keyring, Node, Slot, Time};
@@ -80,7 +82,7 @@ impl<'a> Input<'a> {
 }
 
 /// A simulated process: a deterministic state machine, driven only by its inputs and its local time.
-pub trait Process {
+pub trait Process: Any {
     /// Handles one input. `now` is the local clock of the process, which may run fast or slow.
     fn handle(&mut self, input: Input<'_>, now: Time, io: &mut Io<'_>);
 
@@ -100,6 +102,12 @@ pub trait Process {
     #[doc(hidden)]
     fn copy_of_node(&self) -> Option<Node> {
         self.node().cloned()
+    }
+
+    /// Returns what the explanation of a failure shows of this process.
+    #[doc(hidden)]
+    fn as_debug(&self) -> &dyn fmt::Debug {
+        &"a process"
     }
 
     /// Handles a client request, identified by its sequence number in the run. Plans send requests with
@@ -163,13 +171,38 @@ impl Process for Node {
         Some(self.to_bytes())
     }
 
-    // Inlined, so that only a simulation of bare nodes compiles the node's deserialisers.
-    #[inline]
+    #[cfg(feature = "replay")]
     fn resume(bytes: &[u8]) -> Option<Self> {
         Self::from_bytes(bytes)
     }
 
+    #[cfg(not(feature = "replay"))]
+    fn resume(_: &[u8]) -> Option<Self> {
+        panic!("a node cannot be resumed from its snapshot; enable the feature `replay` of bruit-test");
+    }
+
     fn unlock(&mut self, keys: &Keyring) {
         Self::restore_keys(self, keys).expect("the keyring has every key of the run");
+    }
+}
+
+/// Stands for a process whose type the simulator's own code does not need. The tests of all applications therefore
+/// share one simulator, which is compiled with this crate.
+#[derive(Debug)]
+pub(crate) enum Untyped {}
+
+impl Process for Untyped {
+    fn handle(&mut self, _: Input<'_>, _: Time, _: &mut Io<'_>) {
+        match *self {}
+    }
+
+    fn next_wake(&self) -> Option<Time> {
+        match *self {}
+    }
+}
+
+impl fmt::Debug for dyn Process {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.as_debug().fmt(f)
     }
 }

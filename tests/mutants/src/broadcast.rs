@@ -44,7 +44,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             (RETRY, "self.len() >= OPEN_MAX * 3 / 4", "self.len() >= 10 * OPEN_MAX * 3 / 4"),
         ],
         by: By::Scenario(
-            "broadcast::floods::survivors_stay_within_resource_limits_after_a_crash_during_a_flood",
+            "data::broadcast::floods::survivors_stay_within_resource_limits_after_a_crash_during_a_flood",
         ),
     },
     Mutant {
@@ -91,7 +91,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "{ self.drop_seen_set(cx.now); self.absent.dropped_before = Time::ZERO; 0_usize };",
         )],
         by: By::Scenario(
-            "broadcast::experiments::no_message_is_redelivered_after_partitioned_members_forget_each_other",
+            "data::broadcast::experiments::no_message_is_redelivered_after_partitioned_members_forget_each_other",
         ),
     },
     Mutant {
@@ -138,7 +138,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        if self.missing.as_slice().len() >= RANGES_MAX && self.missing.contains(seq - 1) {\n            return SeenResult::Full;\n",
             "        if self.missing.as_slice().len() >= 2 && self.missing.contains(seq - 1) {\n            self.missing.remove(1, seq);\n            return SeenResult::New;\n",
         )],
-        by: By::Scenario("broadcast::experiments::no_message_is_lost_at_thousands_per_second"),
+        by: By::Scenario("data::broadcast::experiments::no_message_is_lost_at_thousands_per_second"),
     },
     Mutant {
         name: "marks-are-never-compared",
@@ -189,7 +189,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "let bytes_max = settings.cache_bytes_max as usize * 4;",
         )],
         by: By::Scenario(
-            "broadcast::losses::oldest_messages_are_reported_as_lost_when_the_cache_is_too_small",
+            "data::broadcast::losses::oldest_messages_are_reported_as_lost_when_the_cache_is_too_small",
         ),
     },
     Mutant {
@@ -201,7 +201,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "epoch.cached.iter().rposition(|(_, handle)| self.cache.is_evictable(*handle))",
         )],
         by: By::Scenario(
-            "broadcast::losses::oldest_messages_are_reported_as_lost_when_the_cache_is_too_small",
+            "data::broadcast::losses::oldest_messages_are_reported_as_lost_when_the_cache_is_too_small",
         ),
     },
     Mutant {
@@ -232,7 +232,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.unconfirmed.add(Run::one(id));",
             "let _ = id;",
         )],
-        by: By::Scenario("broadcast::leaving::leave_hands_over_the_last_broadcasts_on_a_lossy_network"),
+        by: By::Scenario("data::broadcast::leaving::leave_hands_over_the_last_broadcasts_on_a_lossy_network"),
     },
     Mutant {
         name: "a-leave-does-not-wait-for-confirmed-broadcasts",
@@ -242,7 +242,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "if first <= last {",
             "if false && first <= last {",
         )],
-        by: By::Scenario("broadcast::leaving::broadcast_survives_two_leaves_in_a_row"),
+        by: By::Scenario("data::broadcast::leaving::broadcast_survives_two_leaves_in_a_row"),
     },
     Mutant {
         name: "everybody-is-counted",
@@ -263,7 +263,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "                Some(_) if peers.receiver(from.id).is_none() => {\n",
         )],
         by: By::Scenario(
-            "broadcast::hostile::request_to_forward_is_ignored_if_its_source_address_is_unvalidated",
+            "data::broadcast::hostile::request_to_forward_is_ignored_if_its_source_address_is_unvalidated",
         ),
     },
     Mutant {
@@ -274,7 +274,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "        let is_allowed = used < allowance.bytes;\n",
             "        let is_allowed = used < allowance.bytes || bytes > 0;\n",
         )],
-        by: By::Scenario("broadcast::hostile::repair_responses_use_at_most_quarter_of_rate_limit"),
+        by: By::Scenario("data::broadcast::hostile::repair_responses_use_at_most_quarter_of_rate_limit"),
     },
     Mutant {
         name: "who-waits-for-its-disk-has-the-message",
@@ -284,19 +284,23 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "let progress = task.progress();\n        let task = ",
             "let progress = Progress::Held;\n        let task = ",
         )],
-        by: By::Scenario("broadcast::reach::delivery_report_lists_a_member_with_a_failed_disk_as_missing"),
+        by: By::Scenario(
+            "data::broadcast::reach::delivery_report_lists_a_member_with_a_failed_disk_as_missing",
+        ),
     },
     Mutant {
         name: "who-never-answers-is-waited-for-for-ever",
         checks: &["CB3"],
         patches: &[(POLL, "(!is_exhausted || ", "(true || !is_exhausted || ")],
-        by: By::Scenario("broadcast::reach::missed_broadcast_is_reported_lost_even_if_one_link_is_broken"),
+        by: By::Scenario(
+            "data::broadcast::reach::missed_broadcast_is_reported_lost_even_if_one_link_is_broken",
+        ),
     },
     Mutant {
         name: "nobody-is-asked-to-pass-a-message-on",
         checks: &["B17"],
         patches: &[(RELAY, "&& ring.contains_local_node(arc)", "&& !ring.contains_local_node(arc)")],
-        by: By::Scenario("broadcast::relays::message_is_forwarded_around_broken_links"),
+        by: By::Scenario("data::broadcast::relays::message_is_forwarded_around_broken_links"),
     },
     Mutant {
         name: "what-is-under-way-never-goes-round",
@@ -306,7 +310,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "peers.intermediary_for(silent).filter(|id| peers.has_data(*id)).or_else(any)",
             "_ = any;\n    peers.intermediary_for(silent)",
         )],
-        by: By::Scenario("broadcast::relays::kv_write_is_forwarded_around_undetected_broken_link"),
+        by: By::Scenario("data::broadcast::relays::kv_write_is_forwarded_around_undetected_broken_link"),
     },
     Mutant {
         name: "unfinished-messages-are-asked-for-whole",
@@ -317,7 +321,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "rest.is_empty()",
         )],
         by: By::Scenario(
-            "broadcast::fragments::large_messages_are_delivered_over_a_slow_link_with_a_short_queue",
+            "data::broadcast::fragments::large_messages_are_delivered_over_a_slow_link_with_a_short_queue",
         ),
     },
     Mutant {

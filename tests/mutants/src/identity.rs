@@ -17,7 +17,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "determined.unwrap_or(self.incarnation.epoch)",
             "determined.map_or(self.incarnation.epoch, |_| self.incarnation.epoch)",
         )],
-        by: By::Scenario("identity::only_one_process_survives_when_an_id_is_duplicated_during_a_partition"),
+        by: By::Scenario(
+            "members::identity::only_one_process_survives_when_an_id_is_duplicated_during_a_partition",
+        ),
     },
     Mutant {
         name: "time-alone-earns-seniority",
@@ -55,7 +57,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "cx.link.set_incarnation(Incarnation::NONE);",
             "cx.link.set_incarnation(self.members.local.incarnation());",
         )],
-        by: By::Scenario("identity::duplicate_cannot_take_id_of_running_process"),
+        by: By::Scenario("members::identity::duplicate_cannot_take_id_of_running_process"),
     },
     Mutant {
         name: "a-stop-without-a-word",
@@ -65,7 +67,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "                cx.out.notify(Notice::IdentityConflict { other: duplicate, stopped: true });\n",
             "",
         )],
-        by: By::Scenario("identity::exactly_one_copy_of_a_cloned_process_survives"),
+        by: By::Scenario("members::identity::exactly_one_copy_of_a_cloned_process_survives"),
     },
     Mutant {
         name: "a-question-comes-back-as-a-claim",

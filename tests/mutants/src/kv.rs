@@ -33,7 +33,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "keys-are-compared-while-they-change",
         checks: &["D9"],
         patches: &[(KV, "self.comparison.set(id, None);", "self.update_fingerprint(id);")],
-        by: By::Scenario("kv::frequently_written_key_triggers_no_reconciliation"),
+        by: By::Scenario("data::kv::frequently_written_key_triggers_no_reconciliation"),
     },
     Mutant {
         name: "keys-are-never-compared",

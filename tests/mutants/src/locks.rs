@@ -74,7 +74,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.highest_round = (self.highest_round / LOCK_TOKENS + 1) * LOCK_TOKENS;",
             "self.highest_round += 1;",
         )],
-        by: By::Scenario("election::tokens_of_a_free_lock_increase_across_a_failover"),
+        by: By::Scenario("coordination::election::tokens_of_a_free_lock_increase_across_a_failover"),
     },
     Mutant {
         name: "a-resumed-leader-grants-on-its-expired-lease",
@@ -241,7 +241,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "a-renewal-adds-to-the-remaining-time",
         checks: &["CE4"],
         patches: &[(CLIENT, "self.until.max(until)", "self.until + self.ttl")],
-        by: By::Scenario("progress::isolated_lock_holder_stops_before_next_holder_starts"),
+        by: By::Scenario("coordination::progress::isolated_lock_holder_stops_before_next_holder_starts"),
     },
     Mutant {
         name: "a-full-lock-table-is-not-served",
@@ -251,12 +251,12 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.queues.get_mut(name)?;",
             "self.queues.get_mut(name).filter(|_| self.len < self.limits.entries)?;",
         )],
-        by: By::Scenario("progress::existing_waiters_are_served_when_the_lock_table_is_full"),
+        by: By::Scenario("coordination::progress::existing_waiters_are_served_when_the_lock_table_is_full"),
     },
     Mutant {
         name: "a-successor-ignores-the-summary",
         checks: &["CE9"],
         patches: &[(TABLE, "Counters::inherit(inherited, ", "Counters::inherit(None, ")],
-        by: By::Scenario("directed::unused_lock_is_granted_promptly_after_a_handover"),
+        by: By::Scenario("coordination::directed::unused_lock_is_granted_promptly_after_a_handover"),
     },
 ];

@@ -61,9 +61,9 @@ enum By {
     ProceduresSweep,
     /// The same with plans of long churn.
     AgeSweep,
-    /// A plan in `tests/it/plans` under the grades, with its own seed or one of a few others.
+    /// A plan in `tests/rig/plans` under the grades, with its own seed or one of a few others.
     Plan(&'static str),
-    /// A test of `tests/it`.
+    /// A test of `tests/it` or `tests/networks`.
     Scenario(&'static str),
     /// An exhaustive check in the core, which takes too long without optimisation.
     Model(&'static str),
@@ -162,7 +162,7 @@ const MUTANTS: &[Mutant] = &[
             ),
             (LEAVE, "        self.members.table.enqueue(self.members.local.id, Update::Verdict);\n", ""),
         ],
-        by: By::Scenario("membership::consecutive_leaves_are_acknowledged"),
+        by: By::Scenario("members::membership::consecutive_leaves_are_acknowledged"),
     },
     Mutant {
         name: "gossip-without-limit",
@@ -172,7 +172,7 @@ const MUTANTS: &[Mutant] = &[
             "PackResult::Packed if transmissions < limit",
             "PackResult::Packed if transmissions < 8 * limit",
         )],
-        by: By::Scenario("traffic::update_is_gossiped_a_limited_number_of_times"),
+        by: By::Scenario("members::traffic::update_is_gossiped_a_limited_number_of_times"),
     },
     Mutant {
         name: "datagrams-above-the-mtu",
@@ -182,7 +182,7 @@ const MUTANTS: &[Mutant] = &[
             "let end = start + usize::from(mtu) -",
             "let end = start + 2 * usize::from(mtu) -",
         )],
-        by: By::Scenario("cluster::one_thousand_nodes_join_through_one_seed_within_10_s"),
+        by: By::Scenario("members::cluster::one_thousand_nodes_join_through_one_seed_within_10_s"),
     },
     Mutant {
         name: "any-cluster-will-do",
@@ -195,7 +195,7 @@ const MUTANTS: &[Mutant] = &[
             ),
             (JOIN, "if join.cluster != cx.config.cluster {", "if join.cluster.is_empty() {"),
         ],
-        by: By::Scenario("membership::clusters_with_different_names_do_not_merge"),
+        by: By::Scenario("members::membership::clusters_with_different_names_do_not_merge"),
     },
     Mutant {
         name: "a-cleared-suspect-is-new",

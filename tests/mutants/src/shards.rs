@@ -45,7 +45,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "assignment::targets(&set.name, &members, &owners)",
             "assignment::targets(&set.name, &members, &vec![None; owners.len()])",
         )],
-        by: By::Scenario("shards::adding_or_draining_a_member_moves_the_minimum_number_of_shards"),
+        by: By::Scenario(
+            "coordination::shards::adding_or_draining_a_member_moves_the_minimum_number_of_shards",
+        ),
     },
     Mutant {
         name: "a-shard-token-omits-the-lease",

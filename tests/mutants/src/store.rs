@@ -12,13 +12,13 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "what-is-only-late-is-asked-for-at-once",
         checks: &["D3"],
         patches: &[(PULLS, ".min(LATENESS_MAX) * 2", ".min(LATENESS_MAX) * 0")],
-        by: By::Scenario("store::replicas_catch_up_after_write_overload"),
+        by: By::Scenario("data::store::replicas_catch_up_after_write_overload"),
     },
     Mutant {
         name: "each-question-waits-as-in-the-worst-overload",
         checks: &["D3"],
         patches: &[(PULLS, ".min(LATENESS_MAX) * 2", ".max(LATENESS_MAX) * 2")],
-        by: By::Scenario("store::writes_delayed_by_partition_arrive_soon_after_heal"),
+        by: By::Scenario("data::store::writes_delayed_by_partition_arrive_soon_after_heal"),
     },
     Mutant {
         name: "members-that-have-dropped-off-slow-down-all-writes",
@@ -31,7 +31,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
                 "        if let Some(sent) = self.store_payloads.remove(&index) {\n            self.latency = bcx.cx.now.since(sent);\n        }\n        if let Some(task) = self.tasks.remove(index) {\n",
             ),
         ],
-        by: By::Scenario("kv::unreachable_members_do_not_delay_replication"),
+        by: By::Scenario("data::kv::unreachable_members_do_not_delay_replication"),
     },
     Mutant {
         name: "each-copy-forgets-deleted-keys-by-its-own-clock",

@@ -30,10 +30,18 @@ const LIMIT: Duration = Duration::from_secs(900);
 /// The time for shrinking one plan.
 const SHRINK_LIMIT: &str = "2s";
 
-/// Selects the scenarios. It names the simulator too, so that both share one build of the libraries.
-const SCENARIOS: &[&str] = &["--profile", "long", "-p", "bruit-sim", "-p", "bruit-tests", "--test", "it"];
+/// Selects the scenarios. It names the rig too, so that both share one build of the libraries.
+const SCENARIOS: &[&str] = &[
+    "--profile",
+    "long",
+    "--package=bruit-networks",
+    "--package=bruit-rig",
+    "--package=bruit-tests",
+    "--test",
+    "it",
+];
 
-const CORE_TESTS: &[&str] = &["--profile", "long", "-p", "bruit-core", "--lib"];
+const CORE_TESTS: &[&str] = &["--profile", "long", "-p", "bruit-core", "--features", "replay", "--lib"];
 
 /// Stands for the seed of a failure that only the sweep as a whole shows.
 const RATE: u64 = u64::MAX;
@@ -70,7 +78,7 @@ impl Workshop {
         let workshop = Self { source: source.to_owned(), copy, target, jobs, switches, stores_plans: false };
 
         workshop.update_copy(Path::new("")).map_err(|error| format!("cannot copy the workspace: {error}"))?;
-        build(workshop.cargo("build", SCENARIOS).args(["--bin", "bruit-sim"]))?;
+        build(workshop.cargo("build", SCENARIOS).args(["--bin", "bruit-rig"]))?;
         Ok(workshop)
     }
 
@@ -138,11 +146,10 @@ impl Workshop {
         }
 
         let slices = SEEDS.step_by(SLICE).map(|first| first..SEEDS.end.min(first + SLICE as u64));
-        let known = known_seed(mutant).map(|seed| seed..seed + 1);
         let mut misses: BTreeMap<String, BTreeSet<u64>> = BTreeMap::new();
 
         // CM7 also bounds a rate, which only the whole sweep shows.
-        for seeds in known.into_iter().chain(slices).chain(mutant.checks.contains(&"CM7").then_some(SEEDS)) {
+        for seeds in slices.chain(mutant.checks.contains(&"CM7").then_some(SEEDS)) {
             for Failure { seed, check, is_miss } in self.failures_of(mutant, &["--plans", plans], &seeds)? {
                 if is_miss {
                     let missed = misses.entry(check.clone()).or_default();
@@ -260,7 +267,7 @@ impl Workshop {
     }
 
     fn simulator(&self) -> PathBuf {
-        self.target.join("long/bruit-sim")
+        self.target.join("long/bruit-rig")
     }
 }
 
@@ -274,14 +281,8 @@ fn build(cargo: &mut Command) -> Result<(), String> {
     if built { Ok(()) } else { Err(format!("the build failed:\n{}", errors.join("\n"))) }
 }
 
-/// Returns a seed that has caught this mutant before.
-fn known_seed(mutant: &Mutant) -> Option<u64> {
-    let mut lines = include_str!("../seeds.txt").lines();
-    lines.find_map(|line| line.strip_prefix(mutant.name)?.strip_prefix(' ')?.parse().ok())
-}
-
 fn regression_plan(source: &Path, name: &str) -> PathBuf {
-    source.join("tests/it/plans").join(name).with_extension("json")
+    source.join("tests/rig/plans").join(name).with_extension("json")
 }
 
 fn plan_seed(plan: &Path) -> Result<u64, String> {
@@ -315,7 +316,8 @@ pub(super) fn check_fit(sources: &Path, mutant: &Mutant) -> Result<(), String> {
     if let By::Plan(name) = mutant.by {
         plan_seed(&regression_plan(sources, name))?;
     } else if let By::Scenario(name) = mutant.by {
-        find_test(&sources.join("tests/it"), name)?;
+        find_test(&sources.join("tests/it"), name)
+            .or_else(|_| find_test(&sources.join("tests/networks/tests/it"), name))?;
     } else if let By::Model(name) | By::Unit(name) = mutant.by {
         find_test(&sources.join("core/src"), name)?;
     }

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -16,7 +16,8 @@ const CALLS_MIN: usize = 10;
 const CALLS_MAX: u8 = 32;
 
 /// The paths on which a voter has answered one call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 enum Reach {
     Silent,
     OnlyThrough(NodeId),
@@ -25,7 +26,8 @@ enum Reach {
 }
 
 /// A voter, and the result of each call to it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Callee {
     id: NodeId,
     results: Vec<Reach>,
@@ -50,7 +52,8 @@ pub(super) struct MissedCalls {
 }
 
 /// The calls of one job. Each has a sequence number of its own, so no earlier response counts.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Calls {
     first_seq: u32,
     voters: Vec<Callee>,

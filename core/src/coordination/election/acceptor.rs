@@ -5,21 +5,23 @@
 
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::wire::Step;
 
 /// The process that a lease belongs to (rule E1).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Owner {
     pub(crate) id: NodeId,
     pub(crate) boot: u64,
 }
 
 /// A request for the lease.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct VoteRequest {
     pub(crate) step: Step,
     pub(crate) ticket: u64,
@@ -40,7 +42,8 @@ pub(crate) struct GrantTimes {
 }
 
 /// The response of a voter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Vote {
     pub(crate) ticket: u64,
     pub(crate) granted: bool,
@@ -52,7 +55,8 @@ pub(crate) struct Vote {
 }
 
 /// A lease that this voter has granted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Grant {
     pub(crate) owner: Owner,
     pub(crate) round: u64,
@@ -60,7 +64,8 @@ pub(crate) struct Grant {
 }
 
 /// The state of a voter.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Acceptor {
     /// The lowest round in which a new election may start. An earlier boot of this voter may have promised
     /// the lower rounds. Renewals are exempt, because a leader would otherwise lose the vote of every voter

@@ -2,7 +2,7 @@
 //!
 //! A handover is an ordinary release with a named successor, so nothing here affects exclusion.
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::Election;
 use crate::base::backoff::Backoff;
@@ -21,7 +21,8 @@ const BAD_LINK_RETRY_LEASES: u32 = 2;
 const BAD_LINK_RETRY_LEASES_MAX: u32 = 128;
 
 /// The earlier handovers of this node, which limit further ones.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Handovers {
     /// Whether this node has handed over since it began to give up its vote.
     has_retired: bool,

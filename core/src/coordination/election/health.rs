@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -14,7 +14,8 @@ const IGNORED_AFTER_LEASES: u32 = 2;
 /// An election counts as stalled after this many leases, which is twice the time of a slow failover.
 const STALLED_AFTER_LEASES: u32 = 3;
 
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Health {
     /// The first and the last of the latest renewals, if none of them has shown that this voter's votes count.
     uncounted: Option<(Time, Time)>,

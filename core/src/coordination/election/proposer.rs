@@ -12,7 +12,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use smallvec::SmallVec;
 
 use super::acceptor::{Vote, VoteRequest};
@@ -26,7 +26,8 @@ use crate::wire::Step;
 pub(super) const OPEN_REQUESTS_MAX: usize = 8;
 
 /// The progress of a candidate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) enum Stage {
     /// The node neither holds nor requests the lease.
     Idle,
@@ -42,7 +43,8 @@ pub(crate) enum Stage {
 }
 
 /// A request that waits for a majority.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct OpenRequest {
     pub(crate) vote_request: VoteRequest,
     /// The time of the first transmission.
@@ -53,7 +55,8 @@ pub(crate) struct OpenRequest {
 }
 
 /// The state of a candidate or leader.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Proposer {
     pub(crate) stage: Stage,
     /// The round of the current attempt, or of the lease.

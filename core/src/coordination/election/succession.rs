@@ -4,14 +4,15 @@
 //! did not reach the voters in time. The final summary omits them. It says nothing about the grants of a
 //! later lease, so only the direct successor may use it.
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::acceptor::{Owner, VoteRequest};
 use super::summary::{LeaseName, SummaryStore};
 use crate::wire::{LeaseTrailer, LockSummary, Step};
 
 /// What a candidate or a leader knows about the lease before its own.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Succession {
     /// The ticket of the Propose in this node's latest election.
     ticket: u64,

@@ -11,7 +11,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use smallvec::SmallVec;
 
 use super::acceptor::{Owner, VoteRequest};
@@ -41,7 +41,8 @@ fn saturating_millis(duration: Duration) -> u32 {
 }
 
 /// Identifies a lease in a vote, where it takes the place of a summary (rule E37).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct LeaseName([u8; 25]);
 
 impl LeaseName {
@@ -60,7 +61,8 @@ impl LeaseName {
 }
 
 /// A voter's copy of the leader's summary of held locks.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct SummaryStore {
     /// The owner and the round of the lease that the summary belongs to.
     lease: Option<(Owner, u64)>,
@@ -198,7 +200,8 @@ impl SummaryStore {
 }
 
 /// The merged summaries from the votes that granted one Prepare.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Promises {
     /// The ticket of the Prepare, and when it was sent.
     ticket: u64,
@@ -210,7 +213,8 @@ pub(super) struct Promises {
 }
 
 /// A new leader's knowledge of the locks that its predecessors granted.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Inherited {
     pub(crate) summary: LockSummary,
     /// No leader has granted or renewed a lock for at least this long.
@@ -244,7 +248,8 @@ impl Promises {
 }
 
 /// The summary of held locks that a leader sends with its renewals. Each lease starts with a new publisher.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct SummaryPublisher {
     /// The encoded summary. Empty until the lock table has supplied one.
     summary: Vec<u8>,

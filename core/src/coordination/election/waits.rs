@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::config::ElectionConfig;
 use crate::base::id::NodeId;
@@ -17,7 +17,8 @@ use crate::base::time::Time;
 const LEASES_UNTIL_FREE: u32 = 5;
 
 /// The settings that determine how long a vote lasts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct LeaseSettings {
     pub(super) lease: Duration,
     pub(super) drift_ppm: u32,
@@ -56,7 +57,8 @@ pub(super) struct SeenVoter {
 pub(super) type VotersId = [u64; 2];
 
 /// What a voter's directory must remember for its next process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct History {
     /// The settings of the latest vote, unless it has been outwaited.
     pub(super) voted_under: LeaseSettings,
@@ -66,7 +68,8 @@ pub(super) struct History {
 }
 
 /// The reason for a wait.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) enum Cause {
     /// An earlier process may have granted the present lease.
     Start,
@@ -87,7 +90,8 @@ impl Cause {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Wait {
     pub(super) until: Time,
     pub(super) cause: Cause,
@@ -95,7 +99,8 @@ pub(super) struct Wait {
 
 /// The leases of other voters that exceed the local one. A voter that keeps its directory waits for its own former
 /// lease. A replaced or dropped voter cannot, so each voter watches what the others advertise.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct LongerLeases {
     /// The longest grant that is advertised now, and its voter.
     longest: Option<(Duration, NodeId)>,
@@ -127,7 +132,8 @@ impl LongerLeases {
 }
 
 /// The waits of one voter.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Waits {
     local: LeaseSettings,
     history: History,

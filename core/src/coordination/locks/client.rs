@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::LockState;
 use crate::base::id::NodeId;
@@ -10,7 +10,8 @@ use crate::base::time::Time;
 use crate::wire::{LockEntry, LockOp};
 
 /// This process's request for one named lock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct LockRequest {
     /// The time at which the application requested the lock.
     requested_at: Time,
@@ -40,7 +41,8 @@ pub(super) struct LockRequest {
 /// A new leader inherits only counts of the held locks, and decrements a count when a holder reports its
 /// lock. It cannot do so for an unlock, because the previous leader may have subtracted that unlock already
 /// (rule E24).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct ReleasedLock {
     requested_at: Time,
     ttl: Duration,

@@ -4,16 +4,16 @@
 //! Names are counted by their hash. A collision can delay a grant, but cannot cause a wrong grant.
 
 use alloc::borrow::ToOwned as _;
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::stop_grace;
 use crate::api::config::ElectionConfig;
 use crate::api::status::{StartupWait, WaitReason};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::wire::{Counter, LockSummary};
 
@@ -21,7 +21,8 @@ use crate::wire::{Counter, LockSummary};
 const RESERVATION_LEASES_MAX: u8 = 4;
 
 /// How long the leader reserves a lock after each request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Reservation {
     /// The duration on the leader's clock. It covers the TTL and the grace period under worst-case clock
     /// drift.
@@ -56,7 +57,8 @@ fn duration_of_leases(leases: u8, settings: &ElectionConfig) -> Duration {
 
 /// Locks that earlier leaders granted and whose holders have not contacted this leader yet. All of these
 /// locks expire by `until`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct UnclaimedLocks {
     count: u8,
     until: Time,
@@ -64,7 +66,8 @@ struct UnclaimedLocks {
 
 /// A leader's counts of the locks that may be held, grouped by the hash of the lock name. Each lease starts
 /// with new counts.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Counters {
     /// Until this time any lock may be held, because this leader has inherited no summary of the held locks.
     holders_unknown_until: Option<Time>,
@@ -73,14 +76,14 @@ pub(super) struct Counters {
     pub(super) longer_leases_end: Time,
     /// The number of counters.
     len: u16,
-    unclaimed: BTreeMap<u16, UnclaimedLocks>,
+    unclaimed: SortedMap<u16, UnclaimedLocks>,
     /// The number of locks for each (counter index, reservation in lease durations).
-    counted: BTreeMap<(u16, u8), u32>,
+    counted: SortedMap<(u16, u8), u32>,
     /// `counted` in the form that is sent to the voters. It is updated one counter at a time.
     summary: LockSummary,
     /// The locks that cannot be granted or renewed yet, each with the summary version that a majority must
     /// acknowledge first.
-    pending: BTreeMap<String, u64>,
+    pending: SortedMap<String, u64>,
     /// The version of the summary. It increases when a lock is added or a lock's reservation grows.
     version: u64,
     has_changed: bool,
@@ -162,7 +165,7 @@ impl Counters {
     /// Lowers the inherited counts to those of the previous leader's final summary. `claims` has the counter
     /// of each lock that was claimed from this leader, which that summary counts too (rule E37).
     pub(super) fn lower_inherited(&mut self, summary: &LockSummary, claims: impl Iterator<Item = u16>) {
-        let mut counts: BTreeMap<u16, u8> =
+        let mut counts: SortedMap<u16, u8> =
             summary.counters().map(|(index, counter)| (index, counter.count)).collect();
         for index in claims {
             if let Some(count) = counts.get_mut(&index).filter(|count| **count < Counter::SATURATED) {

@@ -1,16 +1,17 @@
 //! The tokens of the present holders, by the hash with which a fence names its lock (rule I9).
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::register::Fence;
+use crate::base::sorted::SortedMap;
 
 /// An index of the leader's lock table.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Holders {
-    tokens: BTreeMap<u64, u64>,
+    tokens: SortedMap<u64, u64>,
     /// The grants and first claims that the registers have not taken yet. They do so in each event.
     new: Vec<Fence>,
 }

@@ -8,7 +8,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::{Batches, Locks, Timer};
 use crate::base::time::Time;
@@ -26,14 +26,16 @@ const FAST_ROUND_TRIP: Duration = Duration::from_millis(20);
 const LOCKS_PER_DATAGRAM: usize = 300;
 
 /// A datagram that the leader has not responded to.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct InFlight {
     sent: Time,
     lost_at: Time,
 }
 
 /// The queued requests and the datagrams in flight.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Pacer {
     /// The names of the queued application locks and shard locks. The two queues are served alternately.
     queues: [VecDeque<String>; 2],

@@ -4,16 +4,16 @@
 //! the leader could therefore win forever. The leader delays the winner's result, and with it the winner's next
 //! write, until the members that keep losing have written. A delay is safe, because the network may cause one too.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::env::Env;
 use super::message::Outcome;
 use crate::api::expect::Expect;
 use crate::api::register::RegisterRequest;
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 
 /// A result is delayed, and a conflict is remembered, for at most the request timeout divided by this.
@@ -24,7 +24,8 @@ const INTERVALS_AWAITED: u32 = 2;
 const KEYS_MAX: usize = 256;
 
 /// A member whose latest compare-and-set on a key has failed.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Loser {
     first_conflict_at: Time,
     last_conflict_at: Time,
@@ -33,16 +34,18 @@ struct Loser {
 }
 
 /// Why the result of a successful compare-and-set waits, and for how long at most.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Delay {
     key: String,
     written_at: Time,
     until: Time,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Contention {
-    losers: BTreeMap<String, BTreeMap<NodeId, Loser>>,
+    losers: SortedMap<String, SortedMap<NodeId, Loser>>,
     forgets_at: Time,
 }
 
@@ -107,7 +110,7 @@ impl Contention {
 
     /// Returns whether a member that was losing before the delayed write is still expected to write.
     pub(super) fn must_wait(&self, delay: &Delay, env: &mut Env<'_>) -> bool {
-        let losers = self.losers.get(&delay.key).into_iter().flat_map(BTreeMap::values);
+        let losers = self.losers.get(&delay.key).into_iter().flat_map(SortedMap::values);
         let earlier = losers.filter(|loser| loser.first_conflict_at <= delay.written_at);
         let awaited_until = earlier.map(|loser| loser.awaited_until).max();
         awaited_until.is_some_and(|until| !env.poll_deadline(until.min(delay.until)))

@@ -5,7 +5,7 @@
 
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::codec::{Codec, codec};
 use super::env::Env;
@@ -50,7 +50,8 @@ impl Boot {
     }
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Disk {
     /// The encoded entries since the snapshot.
     log: Vec<u8>,

@@ -2,22 +2,23 @@
 //!
 //! A grant does not wait for its fence. Until that is committed, the leader checks requests against this table.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::env::Env;
 use super::table::Table;
 use crate::api::register::Fence;
 use crate::base::limits::FENCES_MAX;
+use crate::base::sorted::SortedMap;
 
 /// At this size, only the locks with a fence in the local copy remain, which frees most of the room.
 const DUE_FENCES_MAX: usize = 4 * FENCES_MAX;
 
 /// The token of the latest holder of each lock whose stored fence may be lower.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct DueFences(BTreeMap<u64, u64>);
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
+pub(super) struct DueFences(SortedMap<u64, u64>);
 
 impl DueFences {
     /// Records a new holder. During a takeover, `table` may lack its fence.

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::env::Env;
 use super::rounds::Rounds;
@@ -18,7 +18,8 @@ const SLOWNESS_FACTOR: u32 = 3;
 const TRANSFER_HANDOVER_LEASES: u32 = 24;
 
 /// Limits the handovers of a leader whose link passes votes, but not the data of the table.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct FailedTransfers {
     next_handover_at: Time,
     /// The earlier successors. Two leaders with such links would otherwise choose each other forever.
@@ -51,7 +52,8 @@ impl FailedTransfers {
 
 /// The voters that have stored this term's promise, each with the time from which it counts as a better
 /// leader.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Successors(Vec<(NodeId, Time)>);
 
 impl Successors {

@@ -8,7 +8,7 @@
 
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::generation::Generation;
 use crate::api::register_use::{RegisterUse, UseOfOrigin};
@@ -17,7 +17,8 @@ use crate::base::id::Slot;
 /// A stored fact consists of the generation and the level.
 const FACT_BYTES: usize = 8 + 1;
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct PriorUse {
     /// `None` while there is nothing to record, so that unused registers store nothing (rule I11).
     known: Option<UseOfOrigin>,

@@ -1,8 +1,8 @@
 //! The queue in front of a node that has no capacity for further requests (rule I16).
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::Time;
 
 /// Under overload, a request waits for its timeout divided by this, and so keeps most of it for the leader.
@@ -18,9 +18,9 @@ const SIMILAR_TIMEOUT_FACTOR: u32 = 2;
 #[derive(Debug)]
 pub struct RequestQueue<T> {
     default_timeout: Duration,
-    entries: BTreeMap<u64, Entry<T>>,
+    entries: SortedMap<u64, Entry<T>>,
     /// The deadline and the serial number of each entry.
-    deadlines: BTreeSet<(Time, u64)>,
+    deadlines: SortedSet<(Time, u64)>,
     last_serial: u64,
     /// The requests with at most this timeout are overloaded.
     overloaded_up_to: Duration,
@@ -59,8 +59,8 @@ impl<T> RequestQueue<T> {
     pub const fn new(default_timeout: Duration) -> Self {
         Self {
             default_timeout,
-            entries: BTreeMap::new(),
-            deadlines: BTreeSet::new(),
+            entries: SortedMap::new(),
+            deadlines: SortedSet::new(),
             last_serial: 0,
             overloaded_up_to: Duration::ZERO,
         }

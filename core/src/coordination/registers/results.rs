@@ -2,7 +2,7 @@
 
 use core::task::Poll;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::codec::Codec as _;
 use super::env::Env;
@@ -10,13 +10,15 @@ use super::table::decode_list;
 use super::transfer::Download;
 use crate::api::register::{Register, RegisterError, RegisterResponse, RegisterState};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) enum Content {
     List,
     Value,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct IncomingResult {
     pub(super) seq: u64,
     pub(super) content: Content,

@@ -1,11 +1,10 @@
 //! The replicated table: registers, fences and replica sets (rules I9 and I10).
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::codec::{Codec, codec};
 use super::env::Env;
@@ -15,6 +14,7 @@ use crate::base::id::Version;
 use crate::base::limits::{
     FENCES_MAX, LOCK_TOKENS, REGISTER_BYTES_MAX, REGISTERS_QUOTA_MAX, REGISTERS_RESERVE_BYTES,
 };
+use crate::base::sorted::SortedMap;
 use crate::wire::Reader;
 
 /// No correct leader makes a table larger (rule I19).
@@ -24,14 +24,16 @@ pub(super) const TABLE_BYTES_MAX: usize = (REGISTERS_QUOTA_MAX + REGISTERS_RESER
 pub const ROW_BYTES: usize = 24;
 
 /// The highest fencing token of one lock.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct StoredFence {
     token: u64,
     /// The index of the last log entry that used this fence. The least recently used fence is evicted first.
     used_at: u64,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Table {
     /// The origin of the generation that this table belongs to.
     pub(super) origin: u64,
@@ -39,10 +41,10 @@ pub(super) struct Table {
     pub(super) sets: Vec<ReplicaSet>,
     /// The highest token of any evicted fence. A lock without a fence needs at least this token.
     evicted_token: u64,
-    fences: BTreeMap<u64, StoredFence>,
+    fences: SortedMap<u64, StoredFence>,
     /// The size of the rows, as counted against the quota and the reserve.
     bytes: usize,
-    rows: BTreeMap<String, Register>,
+    rows: SortedMap<String, Register>,
 }
 
 codec!(struct StoredFence { token, used_at });
@@ -54,7 +56,8 @@ pub(super) fn row_bytes(key: &str, value: Option<&[u8]>) -> usize {
 
 /// The latest entries of a table, which this process has proposed and not committed. No client has an
 /// acknowledgement of them.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Proposals {
     after: Stamp,
     /// The versions that the entries have replaced or deleted.

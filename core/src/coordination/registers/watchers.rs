@@ -1,29 +1,31 @@
 //! The watches that a leader remembers, so that it can give their members a hint at the next write (rule I18).
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::ops::Bound;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::env::Env;
 use super::message::{Change, Digest, Message};
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 
 /// A watch is forgotten once it has not been renewed for about the lease divided by this.
 const MEMORY_DIVISOR: u32 = 2;
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Watcher {
     /// The digest of the prefix. A write to it removes the watcher, so this is always current.
     digest: Digest,
     renewed_at: Time,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Watchers {
-    by_prefix: BTreeMap<String, BTreeMap<NodeId, Watcher>>,
+    by_prefix: SortedMap<String, SortedMap<NodeId, Watcher>>,
     count: usize,
     forgets_at: Time,
 }
@@ -58,7 +60,7 @@ impl Watchers {
             members.retain(|_, watcher| env.now < watcher.renewed_at + memory);
             !members.is_empty()
         });
-        self.count = self.by_prefix.values().map(BTreeMap::len).sum();
+        self.count = self.by_prefix.values().map(SortedMap::len).sum();
     }
 
     /// Gives a hint to the watchers of these rows, and forgets them.
@@ -75,7 +77,7 @@ impl Watchers {
     }
 
     /// Removes the longest watched prefix of a key.
-    fn remove_prefix_of(&mut self, key: &str) -> Option<(String, BTreeMap<NodeId, Watcher>)> {
+    fn remove_prefix_of(&mut self, key: &str) -> Option<(String, SortedMap<NodeId, Watcher>)> {
         let mut bound = key;
         loop {
             let (prefix, _) =
@@ -101,7 +103,7 @@ mod tests {
     fn all_watched_prefixes_of_a_key_are_found() {
         let mut watchers = Watchers::default();
         for prefix in ["", "a", "a/1", "a/ä", "a/ö", "a/öa", "a/öbc", "b"] {
-            watchers.by_prefix.insert(prefix.into(), BTreeMap::new());
+            watchers.by_prefix.insert(prefix.into(), SortedMap::new());
         }
 
         let found: Vec<String> = core::iter::from_fn(|| Some(watchers.remove_prefix_of("a/öb")?.0)).collect();

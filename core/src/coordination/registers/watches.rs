@@ -7,12 +7,11 @@
 //!
 //! Every snapshot comes from an ordinary list. The leader's replies only decide when the next one starts.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::client::Client;
 use super::env::{Env, RetryTimer};
@@ -22,6 +21,7 @@ use crate::api::error::{Field, Rejected};
 use crate::api::register::{Register, RegisterError, RegisterRequest, RegisterResponse, RegisterState};
 use crate::base::id::NodeId;
 use crate::base::limits::REGISTER_WATCHES_MAX;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 
 /// A watch asks the leader, or repeats a failed list, after the lease divided by this.
@@ -32,14 +32,16 @@ const LIST_PAUSE_MIN: Duration = Duration::from_millis(20);
 type Rows = Vec<(String, Register)>;
 
 /// What the application has been told last.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 enum Reported {
     Nothing,
     Snapshot(Digest),
     Error,
 }
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 enum Stage {
     /// A list is needed since this time.
     Due(Time),
@@ -48,7 +50,8 @@ enum Stage {
 }
 
 /// The wait for a change.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Wait {
     digest: Digest,
     /// When the list has ended, or the leader has last found no change.
@@ -58,7 +61,8 @@ struct Wait {
     retry: RetryTimer,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Watch {
     stage: Stage,
     reported: Reported,
@@ -67,16 +71,18 @@ struct Watch {
 }
 
 /// The list that runs for a watch.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Listing {
     seq: u64,
     prefix: String,
     started_at: Time,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Watches {
-    by_prefix: BTreeMap<String, Watch>,
+    by_prefix: SortedMap<String, Watch>,
     /// Lists are sent one at a time, so further ones would only take the capacity of the application's requests.
     listing: Option<Listing>,
     /// Whether the node starts no list during the current step, because it is stopped or leaving.

@@ -3,7 +3,7 @@
 //! The congestion window protects the path. This window protects the leader's queue, which the path does not
 //! show.
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::register::RegisterRequest;
 use crate::base::limits::{REGISTER_CAPACITY_MAX, REGISTER_REQUESTS_MAX};
@@ -53,7 +53,8 @@ pub(super) enum Load {
     Excessive,
 }
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Window {
     bytes: usize,
     /// The latest request that was pending while half of the window was in use.

@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -16,7 +16,8 @@ pub(super) const ADMIN_SET: &str = "";
 pub(super) const ADMIN_TOKEN: u64 = 0;
 
 /// The queue at which a request waits to be taken.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) enum Destination {
     Shard {
         set: String,

@@ -6,7 +6,6 @@ mod mixed_lengths;
 mod responses;
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::vec::Vec;
 
 use super::channel::FLUSH_FRAMES_MAX;
@@ -18,6 +17,7 @@ use crate::api::error::Rejected;
 use crate::api::event::Event;
 use crate::base::id::NodeId;
 use crate::base::limits::{QUERY_TIME_MAX, REQUEST_BYTES_MAX};
+use crate::base::sorted::SortedMap;
 use crate::coordination::shards::{ShardChange, ShardSet};
 use crate::membership::quorum::Voters;
 use crate::node::Node;
@@ -39,7 +39,7 @@ struct Cluster {
     echoes: bool,
     /// The requests that were taken, with the member that took each.
     taken: Vec<(u64, TakenRequest)>,
-    results: BTreeMap<RequestId, Outcome>,
+    results: SortedMap<RequestId, Outcome>,
 }
 
 impl Cluster {
@@ -52,7 +52,7 @@ impl Cluster {
         let mut config = config.clone();
         config.election.mode = ElectionMode::Lease;
         let mut cluster =
-            Self { lan: Lan::new(0), echoes: true, taken: Vec::new(), results: BTreeMap::new() };
+            Self { lan: Lan::new(0), echoes: true, taken: Vec::new(), results: SortedMap::new() };
 
         for id in [SENDER, OWNER, STANDBY] {
             let node = Node::new(boot(id, 1), config.clone(), cluster.lan.now).expect("a valid node");

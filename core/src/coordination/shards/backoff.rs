@@ -1,11 +1,11 @@
 //! Backoff after failed work, both for each dropped shard and for the member as a whole (rule H8).
 
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::extension::Crash;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 
 /// A member gives a shard up when the application has dropped it this many times in a row.
@@ -33,17 +33,19 @@ pub(super) enum DropAction {
 }
 
 /// This member's recent attempts to work on one shard.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Attempts {
     gained_at: Time,
     drops: u8,
     retry_at: Time,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct WorkBackoff {
     /// One entry for each shard that this process has ever gained.
-    attempts: BTreeMap<u16, Attempts>,
+    attempts: SortedMap<u16, Attempts>,
     /// The number of consecutive failures, including those of the processes that this one replaces.
     pub(super) failures: u8,
     /// The boot number of the crashed process that this process replaces.

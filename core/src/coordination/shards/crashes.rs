@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::backoff::{FAILURE_COUNT_RESET_LEASES, FAILURE_RETENTION_LEASES};
 use super::extension::{CRASHES_MAX, Crash};
@@ -16,7 +16,8 @@ use crate::base::time::Time;
 use crate::membership::swim::Membership;
 
 /// A process that was live and had a non-zero weight when the shard set was last evaluated.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Worker {
     id: NodeId,
     boot: u64,
@@ -37,7 +38,8 @@ impl Worker {
     }
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct CrashLog {
     /// The live processes with a non-zero weight at the previous evaluation of the set, ordered by id.
     workers: Vec<Worker>,

@@ -9,7 +9,7 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
 
@@ -20,7 +20,8 @@ const BACKING_OFF_FLAG: u8 = 1;
 const HAS_INHERITED_FLAG: u8 = 2;
 
 /// A process that had a weight in the set, and ended without leaving.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Crash {
     pub(super) id: NodeId,
     pub(super) boot: u64,

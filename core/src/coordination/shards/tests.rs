@@ -3,7 +3,6 @@
 mod failures;
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::vec::Vec;
 
 use super::{ShardChange, ShardSet, ShardsState};
@@ -12,6 +11,7 @@ use crate::api::command::{Command, Write};
 use crate::api::config::{Config, ElectionMode};
 use crate::api::error::{Field, Rejected};
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 use crate::membership::quorum::Voters;
 use crate::node::Node;
 use crate::tests::lan::{Lan, addr, boot};
@@ -77,8 +77,8 @@ impl Lan {
     }
 
     /// Returns the owner of each shard, and asserts that no shard has two valid tokens (rule H1).
-    fn owners(&self) -> BTreeMap<u16, u64> {
-        let mut owners = BTreeMap::new();
+    fn owners(&self) -> SortedMap<u16, u64> {
+        let mut owners = SortedMap::new();
         for (id, set) in self.nodes.iter().filter_map(|(id, node)| Some((*id, node.shards(SET)?))) {
             for (shard, _) in set.owned().filter(|(shard, _)| set.final_token(*shard, self.now).is_some()) {
                 assert_eq!(owners.insert(shard, id), None, "shard {shard} has two owners");
@@ -88,7 +88,7 @@ impl Lan {
     }
 
     fn shares(&self) -> Vec<(u64, usize)> {
-        let mut shares = BTreeMap::new();
+        let mut shares = SortedMap::new();
         for id in self.owners().into_values() {
             *shares.entry(id).or_default() += 1;
         }
@@ -321,7 +321,7 @@ fn shard_sets_above_their_limits_are_refused() {
     let too_many = |what, len, max| Rejected::TooMany { what, len, max };
     assert_eq!(lan.refused(1, open("a", 0)), Rejected::NoShards);
     assert_eq!(lan.refused(1, open("a", 4_097)), too_many(Field::Shards, 4_097, 4_096));
-    assert!(matches!(lan.refused(1, open("", 1)), Rejected::Oversized { len: 0, .. }));
+    core::assert_matches!(lan.refused(1, open("", 1)), Rejected::Oversized { len: 0, .. });
 
     lan.command(1, open("a", 4_096));
     assert_eq!(lan.refused(1, open("a", 8)), Rejected::ShardsOpen { name: "a".into(), count: 4_096 });

@@ -6,12 +6,13 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
 
 /// A map keyed by member id.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct ByMember<T> {
     indices: BTreeMap<NodeId, usize>,
     entries: Vec<Entry<T>>,
@@ -20,7 +21,8 @@ pub(super) struct ByMember<T> {
     last_index: usize,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Entry<T> {
     id: NodeId,
     value: T,

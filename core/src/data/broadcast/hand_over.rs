@@ -10,10 +10,9 @@
 mod accept;
 mod unconfirmed;
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::log::seen::Ranges;
 use super::repair::send_states;
@@ -21,6 +20,7 @@ use super::{Broadcast, Timer};
 use crate::api::action::Notice;
 use crate::base::backoff::Backoff;
 use crate::base::id::{MemberState, MessageId, NodeId};
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::membership::swim::Peers;
 use crate::transport::context::Ctx;
 use crate::wire::{BroadcastMessage, Purpose, Request, Run, Runs, State, put_run};
@@ -42,21 +42,23 @@ const OFFERS_PER_DECLINE: usize = 2;
 const OFFERED_EPOCHS_MAX: usize = 16;
 
 /// The progress of a handover.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct HandOver {
     /// The members that leave too.
-    leavers: BTreeSet<NodeId>,
-    offers: BTreeMap<EpochId, Offer>,
+    leavers: SortedSet<NodeId>,
+    offers: SortedMap<EpochId, Offer>,
     attempts: u8,
     /// Whether this member is isolated, so that it has nobody to wait for.
     has_given_up: bool,
 }
 
 /// The responses to the offer of one epoch.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Offer {
     /// The members that will not fetch the remaining messages.
-    declined: BTreeSet<NodeId>,
+    declined: SortedSet<NodeId>,
     /// The member that is fetching the messages, if it has responded to the last offer.
     partner: Option<NodeId>,
 }

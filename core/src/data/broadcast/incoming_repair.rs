@@ -2,12 +2,13 @@
 //!
 //! While they arrive, asking other members would fetch the same entries again, over the same link.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 
 /// More data is expected for this many times the longest pause between its fragments, within the limit.
@@ -28,7 +29,8 @@ pub(crate) struct RepairSource {
 }
 
 /// A series of responses from one member.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Series {
     /// The first and the latest fragment.
     since: Time,
@@ -47,9 +49,10 @@ impl Series {
     }
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct IncomingRepairs {
-    series: BTreeMap<NodeId, Series>,
+    series: SortedMap<NodeId, Series>,
     /// The senders of the last fragments, oldest first.
     recent_senders: VecDeque<NodeId>,
 }

@@ -4,11 +4,10 @@
 //! whole arc has the message. Members of other arcs are polled individually until the report expires, so
 //! `All` never relies on a count alone.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::queue::member_hash;
 use super::read::Report;
@@ -16,6 +15,7 @@ use super::relay::Relay;
 use super::{BroadcastCtx, Timer};
 use crate::api::action::{Notice, Reached};
 use crate::base::id::{MemberState, MessageId, NodeId};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::transport::context::Ctx;
 use crate::wire::{AckCount, Payload, RingArc};
@@ -24,13 +24,15 @@ use crate::wire::{AckCount, Payload, RingArc};
 const POLLED_MEMBERS_MAX: usize = 32;
 
 /// The delivery reports of local messages.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Reports {
-    open: BTreeMap<MessageId, OpenReport>,
+    open: SortedMap<MessageId, OpenReport>,
 }
 
 /// The delivery state of one message.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct OpenReport {
     /// The peers that were alive when the message was submitted and have not failed since. Each entry has the
     /// ring position, the id, and whether the peer has the message.

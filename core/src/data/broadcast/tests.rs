@@ -15,7 +15,6 @@ mod snapshots;
 mod store_payloads;
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::format;
 use std::string::String;
 use std::vec::Vec;
@@ -30,6 +29,7 @@ use crate::api::config::{
 use crate::api::error::{Field, Rejected};
 use crate::api::event::Event;
 use crate::base::id::{NodeId, Slot};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::node::Node;
 use crate::tests::lan::{Lan, addr, boot};
@@ -304,7 +304,7 @@ fn new_member_gets_a_missed_message_although_its_request_is_delayed() {
     for _ in 0..9_000 {
         lan.run(1);
         let all = core::mem::take(&mut lan.in_flight).into_iter();
-        let (requests, others): (BTreeMap<_, _>, _) = all.partition(|(_, (_, _, bytes))| is_request(bytes));
+        let (requests, others): (SortedMap<_, _>, _) = all.partition(|(_, (_, _, bytes))| is_request(bytes));
         lan.in_flight = others;
         first = first.or_else(|| requests.into_values().next());
     }

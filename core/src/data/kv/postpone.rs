@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -12,7 +12,8 @@ const POSTPONEMENT_MAX: Duration = Duration::from_secs(30);
 const FORCED_RUN_DURATION: Duration = Duration::from_secs(2);
 
 /// Why anti-entropy is postponed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) enum Reason {
     /// Entries that this node has requested are still arriving.
     Repair,
@@ -22,7 +23,8 @@ pub(super) enum Reason {
 
 /// Why anti-entropy is postponed, and since when. A change of reason keeps the start time, so that
 /// alternating reasons cannot extend the postponement.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Postponement(Option<(Reason, Time)>);
 
 impl Postponement {
@@ -49,7 +51,8 @@ impl Postponement {
 ///
 /// On a congested link, the first entry arrives long after the request. Every member that this node compares
 /// with meanwhile would send the same entries.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Partner(Option<(NodeId, Time)>);
 
 impl Partner {

@@ -4,18 +4,19 @@
 //! the initial sync, and a running member's copy replaces it. The clock decides only about the values that remain.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::Kv;
 use super::entry::{EXPIRY_MAX, Entry};
 use crate::base::key::Key;
+use crate::base::sorted::SortedMap;
 use crate::transport::context::Ctx;
 use crate::wire::{KvItem, KvPurpose, KvState, ttl_millis};
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct SavedValue {
     stamp: u64,
     value: Box<[u8]>,
@@ -36,8 +37,9 @@ impl SavedValue {
 }
 
 /// The values that no member has confirmed or replaced yet. They are written to the disk again meanwhile.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct SavedValues(BTreeMap<Key, SavedValue>);
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
+pub(super) struct SavedValues(SortedMap<Key, SavedValue>);
 
 impl SavedValues {
     /// Keeps the item if it is a value with a TTL.

@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -21,7 +21,8 @@ const PAUSE_RESPONSES: u32 = 8;
 /// The sync returns to the previous source only if that was this many times as fast.
 const RETURN_FACTOR: u32 = 2;
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct SourceComparison {
     /// The sender of the current response, and when its first entries arrived.
     response: Option<(NodeId, Time)>,

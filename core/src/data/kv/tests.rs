@@ -260,7 +260,7 @@ fn new_member_rejects_conditional_writes_until_synced() {
     assert!(elapsed < Duration::from_millis(100), "{elapsed:?} with a round trip of 2 ms");
 
     for key in ["early", "late"] {
-        assert!(matches!(lan.refused(4, default(key)), Rejected::Conflict { version: Some(_), .. }));
+        core::assert_matches!(lan.refused(4, default(key)), Rejected::Conflict { version: Some(_), .. });
     }
 }
 
@@ -458,7 +458,7 @@ fn write_condition_is_checked_against_the_local_replica() {
     lan.run(10);
 
     let late = Command::Kv(Vec::from([Write::delete("other"), put("c", expected)]));
-    assert!(matches!(lan.refused(1, late), Rejected::Conflict { .. }));
+    core::assert_matches!(lan.refused(1, late), Rejected::Conflict { .. });
     assert!(lan.all_have("k", Some("b")) && lan.all_have("other", Some("c")), "nothing was written");
 }
 
@@ -471,7 +471,7 @@ fn full_table_accepts_deletes() {
     let more = Command::Kv(Vec::from([Write::put("b", [0; 900])]));
     assert_eq!(lan.refused(1, more), Rejected::OverQuota { bytes: 2 * 933, max: 1_024 });
     let long = Command::Kv(Vec::from([Write::delete("k".repeat(KEY_BYTES_MAX + 1))]));
-    assert!(matches!(lan.refused(1, long), Rejected::Oversized { what: Field::Key, .. }));
+    core::assert_matches!(lan.refused(1, long), Rejected::Oversized { what: Field::Key, .. });
     lan.kv(1, [Write::delete("c"), Write::delete("a")]);
     assert_eq!(lan.nodes[&1].kv().usage().bytes, 0);
 }

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::reply::Reply;
 use crate::base::backoff::Backoff;
@@ -11,14 +11,16 @@ use crate::base::time::Time;
 
 /// A query that has been delivered to the application. It is kept until the response has reached the sender
 /// or the query times out.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct IncomingQuery {
     pub(super) id: MessageId,
     pub(super) deadline: Time,
     stage: Stage,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 enum Stage {
     /// The application has not responded yet. The response is not sent before `not_before`.
     AwaitingReply { not_before: Time },

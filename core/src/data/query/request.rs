@@ -4,14 +4,15 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::{MessageId, NodeId};
 use crate::base::time::Time;
 use crate::wire::{DirectQuery, ttl_millis};
 
 /// The contents of a direct query, and its retransmission state.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Request {
     pub(super) name: String,
     pub(super) payload: Vec<u8>,

@@ -1,6 +1,5 @@
 #![expect(clippy::wildcard_enum_match_arm, reason = "a test looks at a few of many notices")]
 
-use std::collections::BTreeMap;
 use std::string::String;
 use std::vec::Vec;
 
@@ -14,6 +13,7 @@ use crate::api::event::Event;
 use crate::api::reply::Reply;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::{QUERIES_MAX, QUERY_BYTES_MAX};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::{self, Header, Kind, Message, Response, ResponseBody, cluster_tag, compose};
@@ -77,7 +77,7 @@ fn ended(lan: &Lan, requester: u64) -> Vec<(Vec<u64>, Vec<u64>)> {
     lan.notices.iter().filter_map(select).collect()
 }
 
-fn stats(lan: &Lan, id: u64) -> BTreeMap<&'static str, u64> {
+fn stats(lan: &Lan, id: u64) -> SortedMap<&'static str, u64> {
     lan.nodes[&id].stats().iter().map(|(name, value, _)| (name, value)).collect()
 }
 

@@ -4,11 +4,11 @@
 //! instead of chasing the owner.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 
 /// The memory that a segment takes in addition to its bytes.
@@ -16,7 +16,8 @@ const OVERHEAD_BYTES: usize = 96;
 /// A shorter run of segments is pulled again, which costs less than a round trip for the next gap.
 const SPARED_RUN_BYTES_MIN: usize = 4 << 10;
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct ReceivedSegment {
     bytes: Box<[u8]>,
     received_at: Time,
@@ -24,10 +25,11 @@ struct ReceivedSegment {
     encoded_at: Time,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Buffer {
     /// The segments by their epoch and their range of versions.
-    segments: BTreeMap<(u64, u64, u64), ReceivedSegment>,
+    segments: SortedMap<(u64, u64, u64), ReceivedSegment>,
     bytes: usize,
 }
 

@@ -7,7 +7,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::entries::Entry;
 use super::map::Map;
@@ -25,7 +25,8 @@ use crate::wire::{MapFiles, Part};
 const WHOLE_MAP_BYTES_MAX: usize = 16 * 1_024;
 
 /// The persistence state of the local map.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Disk {
     /// Whether the node has a disk. Otherwise no write is ever confirmed.
     exists: bool,
@@ -41,7 +42,8 @@ pub(super) struct Disk {
     snapshot: Option<Snapshot>,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Snapshot {
     hash: u64,
     version: u64,

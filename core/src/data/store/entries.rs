@@ -6,7 +6,7 @@ use core::cmp::Ordering;
 use core::hash::{Hash, Hasher};
 
 use hashbrown::Equivalent;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::collections::Lookup;
 use crate::base::id::hash64;
@@ -18,7 +18,8 @@ use crate::wire::{Part, ttl_millis};
 pub(super) const WITHHELD: u64 = 0;
 
 /// The latest write of one key.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Entry {
     /// The version of the map at which it was written, or [`WITHHELD`].
     pub(super) version: u64,
@@ -71,11 +72,13 @@ impl Entry {
 }
 
 /// A hash table of entries.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Entries(Lookup<Slot, ()>);
 
 /// An entry with its key. Together they fill one cache line, so that a lookup has a single cache miss.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 #[repr(align(64))]
 struct Slot {
     key: Key,

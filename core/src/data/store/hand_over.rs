@@ -5,15 +5,15 @@
 //! the maps that it has confirmed together with its own. A member that keeps no maps of departed members
 //! declines those.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::{Store, Timer};
 use crate::api::action::Notice;
 use crate::base::backoff::Backoff;
 use crate::base::id::NodeId;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::membership::swim::Peers;
 use crate::transport::context::Ctx;
 use crate::transport::reconcile::{MAP_VERSIONS, Peer};
@@ -30,12 +30,13 @@ const MAPS_PER_OFFER: usize = 16;
 const OFFERS_PER_DECLINE: usize = 2;
 
 /// The progress of a handover.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct HandOver {
     /// The version of each map that a peer must report.
-    unconfirmed: BTreeMap<NodeId, u64>,
+    unconfirmed: SortedMap<NodeId, u64>,
     /// The maps of departed members that a peer does not keep, as pairs of owner and peer.
-    declined: BTreeSet<(NodeId, NodeId)>,
+    declined: SortedSet<(NodeId, NodeId)>,
     attempts: u8,
 }
 
@@ -54,7 +55,7 @@ impl Store {
     /// Starts the handover. Returns whether the leave must wait for it.
     pub(crate) fn hand_over(&mut self, peers: Peers<'_>, cx: &mut Ctx<'_>) -> bool {
         let retention = cx.config.membership.probe_interval * CONFIRMATION_PERIODS;
-        let mut unconfirmed = BTreeMap::new();
+        let mut unconfirmed = SortedMap::new();
 
         for (owner, replica) in &self.maps {
             let is_relied_on = replica.confirmed_at.is_some_and(|at| cx.now.since(at) < retention);
@@ -66,7 +67,7 @@ impl Store {
             }
         }
 
-        self.hand_over = Some(HandOver { unconfirmed, declined: BTreeSet::new(), attempts: 0 });
+        self.hand_over = Some(HandOver { unconfirmed, declined: SortedSet::new(), attempts: 0 });
         self.has_failed_hand_over &= peers.is_joining();
         self.offer_maps(peers, cx);
         !self.has_handed_over()

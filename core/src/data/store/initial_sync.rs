@@ -13,14 +13,14 @@
 //! round trip that would follow the lists.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::{Store, Timer};
 use crate::base::backoff::Backoff;
 use crate::base::id::NodeId;
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::membership::swim::Peers;
 use crate::transport::context::Ctx;
 use crate::transport::reconcile::{MAP_VERSIONS, Peer};
@@ -35,18 +35,19 @@ const UNANSWERED_ROUNDS_MAX: u8 = 3;
 const UNKNOWN: u64 = 1;
 
 /// What remains to be learned and fetched.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Checklist {
     partner: NodeId,
     unanswered_rounds: u8,
     /// The ranges of owners that the partner has not described.
-    open_ranges: BTreeSet<KeyRange>,
+    open_ranges: SortedSet<KeyRange>,
     /// The owners that the partner has listed, and whose versions it has not sent.
-    listed: BTreeSet<NodeId>,
+    listed: SortedSet<NodeId>,
     /// The members whose versions have been requested.
-    asked: BTreeSet<NodeId>,
+    asked: SortedSet<NodeId>,
     /// The first epoch and version that was offered for each map.
-    offered: BTreeMap<NodeId, (u64, u64)>,
+    offered: SortedMap<NodeId, (u64, u64)>,
     /// The size of the cluster when `asked` last covered it.
     asked_at_size: Option<usize>,
 }
@@ -167,9 +168,9 @@ impl Store {
             partner: partner.unwrap_or(NodeId::NOBODY),
             unanswered_rounds: 0,
             open_ranges: sub_ranges(KeyRange::ROOT).collect(),
-            listed: BTreeSet::new(),
-            asked: BTreeSet::new(),
-            offered: BTreeMap::new(),
+            listed: SortedSet::new(),
+            asked: SortedSet::new(),
+            offered: SortedMap::new(),
             asked_at_size: None,
         }));
         self.send_sync_round(peers, cx);
@@ -270,10 +271,10 @@ mod tests {
         let checklist = Checklist {
             partner: NodeId(1),
             unanswered_rounds: 1,
-            open_ranges: BTreeSet::from([range.child(5)]),
-            listed: BTreeSet::new(),
-            asked: BTreeSet::new(),
-            offered: BTreeMap::new(),
+            open_ranges: SortedSet::from([range.child(5)]),
+            listed: SortedSet::new(),
+            asked: SortedSet::new(),
+            offered: SortedMap::new(),
             asked_at_size: None,
         };
 

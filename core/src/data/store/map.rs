@@ -1,20 +1,21 @@
 //! The map of one owner at one version: its entries, and the order in which they were written.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::entries::{Entries, Entry, WITHHELD};
 use crate::base::id::{NodeId, hash64};
 use crate::base::key::Key;
+use crate::base::sorted::SortedSet;
 use crate::base::time::Time;
 use crate::wire::{MapVersion, Part, Put as _, SegmentWriter};
 
 /// One member map. All replicas at one version are equal, including their tombstones (rule D1),
 /// except for withheld entries.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Map {
     /// The owner's epoch in which the map was written.
     pub(super) epoch: u64,
@@ -26,10 +27,10 @@ pub(super) struct Map {
     pub(super) withheld_epoch: Option<u64>,
     entries: Entries,
     /// The keys in key order, and in version order.
-    keys: BTreeSet<Key>,
-    order: BTreeSet<(u64, Key)>,
+    keys: SortedSet<Key>,
+    order: SortedSet<(u64, Key)>,
     /// The keys whose values have a TTL, ordered by expiry.
-    expiries: BTreeSet<(Time, Key)>,
+    expiries: SortedSet<(Time, Key)>,
     /// The sum of the fingerprints of all entries.
     sum: u64,
     bytes: usize,
@@ -41,9 +42,9 @@ impl Map {
     /// Creates an empty map. `secret` keys the hash function, so that an owner cannot force collisions.
     pub(super) fn new(epoch: u64, secret: u64) -> Self {
         let entries = Entries::new(secret);
-        let keys = BTreeSet::new();
-        let order = BTreeSet::new();
-        let expiries = BTreeSet::new();
+        let keys = SortedSet::new();
+        let order = SortedSet::new();
+        let expiries = SortedSet::new();
         Self {
             epoch,
             version: 0,
@@ -101,9 +102,6 @@ impl Map {
         let known = self.entries.find(key.as_str()).map(|(key, _)| Key::clone(key));
         let key = known.unwrap_or_else(|| {
             self.keys.insert(Key::clone(&key));
-            if self.keys.len().is_power_of_two() {
-                self.compact_version_index();
-            }
             key
         });
 
@@ -118,11 +116,6 @@ impl Map {
         let before = self.entries.insert(Key::clone(&key), entry)?;
         self.remove_from_indices(&key, &before);
         Some(before)
-    }
-
-    /// Rebuilds the version index compactly, because appending versions leaves each B-tree node half empty.
-    fn compact_version_index(&mut self) {
-        self.order = core::mem::take(&mut self.order).into_iter().collect();
     }
 
     fn remove_from_indices(&mut self, key: &Key, entry: &Entry) {

@@ -1,6 +1,5 @@
 //! Anti-entropy for the map versions (`MapVersion` on the wire) of all members (rule D2).
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -8,6 +7,7 @@ use super::initial_sync::is_sync_request;
 use super::replica::Replica;
 use super::{Store, Timer};
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::membership::swim::Peers;
 use crate::transport::context::{Ctx, Signal};
@@ -126,7 +126,7 @@ impl Store {
     }
 }
 
-impl Table for BTreeMap<NodeId, Replica> {
+impl Table for SortedMap<NodeId, Replica> {
     fn push_item(&self, id: NodeId, _: Time, datagram: &mut DatagramWriter<'_>) -> PushResult {
         let Some(replica) = self.get(&id) else { return PushResult::Empty };
         let mut bytes = Vec::new();

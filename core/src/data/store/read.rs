@@ -13,6 +13,7 @@ use super::entries::Entry;
 use super::replica::Replica;
 use crate::base::changes::{Cursor, Resync};
 use crate::base::id::{MemberState, NodeId, Version};
+use crate::base::sorted::SortedSet;
 use crate::base::time::Time;
 use crate::membership::quorum::{NodeStatus, Quorum};
 use crate::membership::swim::Membership;
@@ -269,7 +270,7 @@ impl<'a> Maps<'a> {
     #[doc(alias = "watch")]
     pub fn changes(self, prefix: &str, since: Cursor) -> Result<Vec<Change<'a>>, Resync> {
         let changes = self.store.changes.since(since)?.map(|(owner, key)| (*owner, key.as_str()));
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         let latest =
             changes.rev().filter(|(owner, key)| key.starts_with(prefix) && seen.insert((*owner, *key)));
         let mut latest: Vec<Change<'a>> = latest

@@ -5,21 +5,22 @@
 //! never sees a partial write, and all replicas at one version are equal.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::buffer::Buffer;
 use super::entries::{Entry, WITHHELD};
 use super::map::Map;
 use crate::base::key::Key;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::wire::Segment;
 
 /// The replica of one map.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Replica {
     /// The map that readers see.
     pub(super) map: Map,
@@ -37,7 +38,8 @@ pub(super) struct Replica {
 }
 
 /// Entries that are not visible yet.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct StagedEntries {
     epoch: u64,
     floor: u64,
@@ -49,9 +51,10 @@ struct StagedEntries {
 }
 
 /// What staged entries do to the visible map.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 enum Update {
-    Extension(BTreeMap<Key, Entry>),
+    Extension(SortedMap<Key, Entry>),
     /// The entries are indexed as they arrive, so that no single event has to build a whole map.
     Replacement(Box<Map>),
 }
@@ -157,7 +160,7 @@ impl Replica {
             let (to, entries) = if !continues || epoch != self.map.epoch {
                 (0, Update::Replacement(Box::new(self.map.successor(epoch))))
             } else {
-                (at, Update::Extension(BTreeMap::new()))
+                (at, Update::Extension(SortedMap::new()))
             };
             self.incoming = Some(StagedEntries { epoch, floor, to, until: 0, entries, bytes: 0 });
         }
@@ -198,7 +201,7 @@ impl Replica {
         changed
     }
 
-    fn extend(&mut self, entries: BTreeMap<Key, Entry>) -> Vec<Key> {
+    fn extend(&mut self, entries: SortedMap<Key, Entry>) -> Vec<Key> {
         let mut entries: Vec<(Key, Entry)> = entries.into_iter().collect();
         entries.sort_unstable_by(|one, other| (one.1.version, &one.0).cmp(&(other.1.version, &other.0)));
 

@@ -1,10 +1,10 @@
 //! Responds to the pulls of other members (rules D1 and D3).
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use super::Store;
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 use crate::data::broadcast::{Broadcast, StorePayload, has_delegates};
 use crate::membership::swim::Peers;
 use crate::transport::context::Ctx;
@@ -51,8 +51,8 @@ impl Store {
     }
 
     /// Returns, for each map, the version after which this node's pushes to a member continue (rule C17).
-    fn owed_versions(&self, to: NodeId, broadcast: &Broadcast, peers: Peers<'_>) -> BTreeMap<NodeId, u64> {
-        let mut owed = BTreeMap::from_iter(self.local.unsent.then_some((self.me, self.local.sent)));
+    fn owed_versions(&self, to: NodeId, broadcast: &Broadcast, peers: Peers<'_>) -> SortedMap<NodeId, u64> {
+        let mut owed = SortedMap::from_iter(self.local.unsent.then_some((self.me, self.local.sent)));
         for (owner, bytes) in broadcast.owed_store_payloads(to, peers) {
             if let Ok(Segment { from, .. }) = Segment::read(bytes) {
                 owed.entry(owner).and_modify(|first| *first = from.min(*first)).or_insert(from);

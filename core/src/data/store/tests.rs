@@ -115,12 +115,12 @@ fn error_of_a_rejected_write_names_the_exceeded_limit() {
     let refused = lan.refused(1, Command::Write(vec![Write::put(long, "")]));
     assert_eq!(refused, Rejected::Oversized { what: Field::Key, len: 256, max: 255 });
     let refused = lan.refused(1, Command::Write(vec![Write::put("k", vec![0; 70_000])]));
-    assert!(matches!(refused, Rejected::Oversized { what: Field::Value, .. }));
+    core::assert_matches!(refused, Rejected::Oversized { what: Field::Value, .. });
 
     lan.write(1, [Write::put("k", vec![0; 2_000 - 33])]);
     lan.write(1, [Write::delete("absent")]);
     let refused = lan.refused(1, Command::Write(vec![Write::put("l", vec![0; 500])]));
-    assert!(matches!(refused, Rejected::OverQuota { max: 2_000, .. }), "{refused:?}");
+    core::assert_matches!(refused, Rejected::OverQuota { max: 2_000, .. });
 
     lan.write(1, [Write::delete("k")]);
     lan.write(1, [Write::put("l", vec![0; 500])]);
@@ -239,7 +239,7 @@ fn rewriting_an_expired_value_after_a_restart_is_reported_as_a_change() {
     lan.write(2, lease());
     lan.run(1_000);
     let changes = lan.nodes[&1].store().changes("", cursor).expect("few changes");
-    assert!(matches!(&changes[..], [Change { value: Some(_), .. }]), "{changes:?}");
+    core::assert_matches!(&changes[..], [Change { value: Some(_), .. }]);
 }
 
 #[test]

@@ -10,10 +10,9 @@
 //! ```
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::entries::{Entry, WITHHELD};
 use super::map::Map;
@@ -23,6 +22,7 @@ use crate::api::error::Misbehavior;
 use crate::api::roster_ref::RosterRef;
 use crate::base::id::NodeId;
 use crate::base::key::Key;
+use crate::base::sorted::SortedMap;
 use crate::data::broadcast::StorePayload;
 use crate::membership::swim::Peers;
 use crate::transport::context::Ctx;
@@ -35,15 +35,16 @@ const REQUESTS_PER_INTERVAL: usize = 4;
 const DEFERRAL_PERIODS: u32 = 5;
 
 /// The state of the member maps while the local roster is unverified.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Withheld {
     roster_ref: RosterRef,
     /// The withheld entries of the local map, numbered for a transfer in parts. `None` if the disk had no map.
     local: Option<Map>,
     /// The partly received entries of other owners.
-    incoming: BTreeMap<NodeId, Replica>,
+    incoming: SortedMap<NodeId, Replica>,
     /// The completely received entries. They keep the owner's numbers, so that a transfer can mix sources.
-    copies: BTreeMap<NodeId, Replica>,
+    copies: SortedMap<NodeId, Replica>,
 }
 
 impl Store {
@@ -60,8 +61,8 @@ impl Store {
         self.withheld = Some(Box::new(Withheld {
             roster_ref: RosterRef::NONE,
             local,
-            incoming: BTreeMap::new(),
-            copies: BTreeMap::new(),
+            incoming: SortedMap::new(),
+            copies: SortedMap::new(),
         }));
     }
 

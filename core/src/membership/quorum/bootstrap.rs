@@ -7,7 +7,7 @@ use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::{Evidence, Quorum, Roster, RosterChange, Timer, View, Voters};
 use crate::api::action::Notice;
@@ -107,7 +107,8 @@ enum Creator {
 }
 
 /// This node's part in creating the first roster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 enum Role {
     /// This node must not create a roster.
     Passive,
@@ -120,7 +121,8 @@ enum Role {
 }
 
 /// The named voters of a node that has no roster yet.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Bootstrap {
     ids: Vec<NodeId>,
     roster: Roster,

@@ -3,7 +3,6 @@
 mod generations;
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
@@ -15,6 +14,7 @@ use crate::api::command::{Answer, Command};
 use crate::api::config::Config;
 use crate::api::error::{Field, Rejected};
 use crate::base::id::{MemberState, NodeId, Slot};
+use crate::base::sorted::SortedSet;
 use crate::base::time::Time;
 use crate::node::Node;
 use crate::tests::lan::{Lan, addr, boot};
@@ -92,7 +92,7 @@ fn all_members_have_a_quorum_once_the_roster_has_spread() {
 
     lan.set_roster(3, voters(1..=5));
     lan.run(200);
-    let versions: BTreeSet<_> = lan.nodes.values().map(|node| node.quorum().version()).collect();
+    let versions: SortedSet<_> = lan.nodes.values().map(|node| node.quorum().version()).collect();
     assert_eq!(versions.len(), 1);
     assert_eq!(lan.nodes_in_quorum().len(), 5);
     let stored = lan.stored.iter().filter(|(_, slot, ..)| *slot == Slot::Roster).count();
@@ -378,7 +378,7 @@ fn unfetchable_roster_does_not_block_later_change() {
 
         lan.set_roster(2, voters(1..=3));
         lan.run(60_000);
-        let versions: BTreeSet<_> = lan.nodes.values().map(|node| node.quorum().version()).collect();
+        let versions: SortedSet<_> = lan.nodes.values().map(|node| node.quorum().version()).collect();
         assert_eq!(versions.len(), 1, "{versions:?}");
     }
 }
@@ -488,12 +488,12 @@ fn invalid_or_oversized_roster_is_rejected() {
         Rejected::Oversized { what: Field::Name, len: 65, max: 64 }
     );
 
-    assert!(matches!(
+    core::assert_matches!(
         refused(RosterChange::Replace(Roster::of_voters(
             (0..4_000).map(|id| std::format!("a long name {id}"))
         ))),
         Rejected::Oversized { what: Field::Roster, .. }
-    ));
+    );
 }
 
 proptest! {

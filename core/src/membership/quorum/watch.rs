@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::{NodeStatus, Quorum, QuorumState, Roster, Rosters, Rule, Timer};
 use crate::api::action::Notice;
@@ -21,7 +21,8 @@ use crate::transport::context::{Ctx, Signal};
 const DOMAIN_PINGS_MAX: usize = 8;
 
 /// The tracked state of a roster node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct TrackedNode {
     pub(super) status: NodeStatus,
     /// The status that was last reported to the application.

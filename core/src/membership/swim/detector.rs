@@ -16,7 +16,7 @@ mod probe;
 mod relay;
 pub(super) mod suspicion;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::config::Config;
 use crate::base::time::Time;
@@ -24,7 +24,8 @@ use health::Health;
 use probe::Prober;
 
 /// The failure detector's state, except for the suspicions, which are in [`Members`](super::Members).
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Detector {
     pub(super) prober: Prober,
     pub(super) health: Health,

@@ -7,7 +7,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::table::Update;
 use super::{Membership, Source};
@@ -21,10 +21,12 @@ use crate::wire::{Message, Ping, PingReq, Record, Trust};
 const UNCONFIRMED_MAX: u32 = 256;
 
 /// The records whose processes have been pinged, and have not responded yet.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct UnconfirmedRecords(Vec<UnconfirmedRecord>);
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct UnconfirmedRecord {
     id: NodeId,
     bytes: Vec<u8>,

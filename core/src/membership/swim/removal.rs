@@ -4,9 +4,9 @@
 //! The refutation overrides the removal in every table. The members that had the removal therefore repeat it,
 //! and the process accepts it for an incarnation that it has left behind.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::updates::accusation_of;
 use super::{Members, Membership, Timer, send};
@@ -14,6 +14,7 @@ use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::base::backoff::Backoff;
 use crate::base::id::{Incarnation, MemberState, NodeId};
+use crate::base::sorted::SortedMap;
 use crate::transport::context::Ctx;
 use crate::wire::Accused;
 
@@ -25,7 +26,8 @@ const REPEATS_MAX: u8 = 6;
 /// The first incarnation of each epoch that this process has used since its latest join, oldest first.
 ///
 /// A range would not suffice, because a change of the epoch skips the epochs of other processes.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct HeldEpochs(VecDeque<Incarnation>);
 
 impl HeldEpochs {
@@ -42,10 +44,12 @@ impl HeldEpochs {
 }
 
 /// The removals that a later incarnation has overridden, and that this node still repeats.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct OverriddenRemovals(BTreeMap<NodeId, OverriddenRemoval>);
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
+pub(super) struct OverriddenRemovals(SortedMap<NodeId, OverriddenRemoval>);
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct OverriddenRemoval {
     incarnation: Incarnation,
     /// The removed process, or 0 if it is unknown.

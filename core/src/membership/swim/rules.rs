@@ -5,7 +5,7 @@
 //! exception: a second-hand Down about an Alive member first becomes a suspicion, so that the member can
 //! refute it (rule B1). `Hearsay::Believe` disables this exception.
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::member::MemberChange;
 use crate::base::id::{Incarnation, MemberState};
@@ -120,7 +120,8 @@ fn version(record: Record<'_>) -> (Incarnation, u64) {
 }
 
 /// What the application knows about a member, and whether it is notified of changes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) enum Visibility {
     /// The member has not been announced, and its admission has not been requested.
     #[default]

@@ -11,11 +11,10 @@
 //! differently, and may have different limits. To make the root hashes converge, a node that is offered a
 //! tombstone which it no longer spreads returns the verdict with the age of retirement.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::rules::Claim;
 use super::table::{Entry, Stage, Update};
@@ -23,6 +22,7 @@ use super::{Members, Source, Timer};
 use crate::api::config::Config;
 use crate::api::member::MemberChange;
 use crate::base::id::{MemberState, NodeId};
+use crate::base::sorted::SortedSet;
 use crate::base::time::{Time, nanos};
 use crate::transport::context::{Ctx, Signal};
 use crate::transport::reconcile::MEMBERS;
@@ -43,7 +43,8 @@ const CROWDED_DIVISOR: usize = 2;
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
 /// What a node remembers about the tombstones that it has dropped.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct TombstoneHistory {
     /// The greatest epoch of any tombstone so far.
     epoch_max: u64,
@@ -106,7 +107,7 @@ impl Members {
 
     /// Returns when the oldest tombstone of a stage reaches the end of that stage, and its member.
     fn next_to_end(&self, stage: Stage, cx: &Ctx<'_>) -> Option<(Time, NodeId)> {
-        let entry = self.table.oldest_tombstone(stage, &DEPARTED, &BTreeSet::new())?;
+        let entry = self.table.oldest_tombstone(stage, &DEPARTED, &SortedSet::new())?;
         let remaining = end_of(stage, cx.config).saturating_sub(entry.age(cx.now));
         Some((cx.now + Duration::from_nanos(remaining), entry.id()))
     }

@@ -7,7 +7,7 @@
 
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::Members;
 use crate::base::id::NodeId;
@@ -22,7 +22,8 @@ const ABSENCE_DIVISOR: u32 = 4;
 /// half.
 const BURST_DIVISOR: usize = 2;
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct UnseenDepartures {
     /// When this node last started. It is owed no broadcast of a member that departed earlier.
     pub(super) started_at: Time,

@@ -1,13 +1,12 @@
 //! Dissemination of member updates. They are piggybacked on any datagram with free space, and also sent in
 //! gossip rounds. The queue is part of the [table](super::table) (rule G6).
 
-use alloc::collections::BTreeMap;
-
 use super::detector::suspicion::Suspicion;
 use super::table::{Entry, PackResult, Update};
 use super::{Members, Source, Timer, send};
 use crate::api::config::Config;
 use crate::base::id::{MemberState, NodeId};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::transport::context::Ctx;
 use crate::transport::link::DatagramFiller;
@@ -124,7 +123,7 @@ impl Members {
 /// Builds the verdict message for an entry. An Alive verdict serves to end suspicions of the member.
 pub(super) fn verdict_of(
     entry: Entry<'_>,
-    suspicions: &BTreeMap<NodeId, Suspicion>,
+    suspicions: &SortedMap<NodeId, Suspicion>,
     now: Time,
 ) -> Option<Verdict> {
     let id = entry.id();
@@ -146,7 +145,7 @@ pub(super) fn verdict_of(
 /// Returns the verdict that must accompany a live member's record: a suspicion or a refutation.
 pub(super) fn live_verdict_of(
     entry: Entry<'_>,
-    suspicions: &BTreeMap<NodeId, Suspicion>,
+    suspicions: &SortedMap<NodeId, Suspicion>,
     now: Time,
 ) -> Option<Verdict> {
     if entry.state() == MemberState::Suspect {

@@ -12,7 +12,7 @@
 
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::{Subsystems, Work};
 use crate::api::boot::Phase;
@@ -36,7 +36,8 @@ const SUCCESSOR_WAIT_DIVISOR: u32 = 2;
 /// Each of the last three stages takes at most half of the time, so that some remains for the announcement.
 const FINAL_WAIT_DIVISOR: u32 = 2;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 enum Stage {
     RemovingVote,
     DrainingShards,
@@ -66,7 +67,8 @@ pub(super) enum LeaveStep {
 }
 
 /// A leave that is not announced yet.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Leave {
     stage: Stage,
     /// Never later than `deadline`, which is the end of the whole leave.

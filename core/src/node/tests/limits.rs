@@ -81,7 +81,7 @@ fn seeds_and_peers_above_their_shared_limit_are_refused() {
     lan.start_with_seeds(1, boot(1, 1), &Config::lan("test"), &seeds);
     for command in [Command::AddPeer(addr(200)), Command::SetPeers(vec![addr(200)])] {
         let refused = lan.refused(1, command);
-        assert!(matches!(refused, Rejected::TooMany { max: SEEDS_MAX, .. }), "{refused:?}");
+        core::assert_matches!(refused, Rejected::TooMany { max: SEEDS_MAX, .. });
     }
 
     lan.nodes.insert(2, Node::new(boot(2, 1), Config::lan("test"), lan.now).expect("a valid configuration"));

@@ -1,6 +1,6 @@
 //! Detects a path that silently drops long datagrams, such as a tunnel (RFC 8899, section 4.3).
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::wire::SHORT_DATAGRAM_BYTES;
 
@@ -10,7 +10,8 @@ const SUSPECTED_AFTER: u8 = 2;
 const CONFIRMED_AFTER: u8 = 6;
 
 /// The size of a datagram.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) enum DatagramSize {
     Unknown,
     /// It has hardly any data.
@@ -34,7 +35,8 @@ impl DatagramSize {
 }
 
 /// Counts what has happened to the datagrams since a long one last arrived.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct BlackHoleDetector {
     pub(super) long_lost: u8,
     /// The number of short datagrams that have arrived in a row.

@@ -2,9 +2,8 @@
 
 mod rules;
 
-use std::collections::BTreeSet;
-
 use super::*;
+use crate::base::sorted::SortedSet;
 
 const DATAGRAM: u32 = 1_100;
 
@@ -22,7 +21,7 @@ struct Bottleneck {
     free_at: Time,
     echoes: VecDeque<(Time, usize, u32)>,
     tags: u32,
-    arrived: BTreeSet<u32>,
+    arrived: SortedSet<u32>,
 }
 
 #[derive(Debug, Default)]
@@ -45,7 +44,7 @@ impl Bottleneck {
             free_at: Time::ZERO,
             echoes: VecDeque::new(),
             tags: 0,
-            arrived: BTreeSet::new(),
+            arrived: SortedSet::new(),
         }
     }
 

@@ -18,7 +18,7 @@ use core::net::SocketAddr;
 use core::ops::Range;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::outbox::{Entry, Outbox, UnfinishedDatagram};
 use crate::api::action::Notice;
@@ -35,7 +35,8 @@ use rotation::Rotations;
 pub(crate) use rotation::{has_key_or_successor, keys_to_retire, missing_key};
 
 /// This node's encryption state: its keys, replay filter and key rotations.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Seal {
     keyring: Keyring,
     replay_filter: ReplayFilter,

@@ -8,7 +8,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::debounce::Debounce;
 use super::{Fingerprints as _, Peer, Sync, Table, Tree, Union};
@@ -19,7 +19,8 @@ use crate::transport::context::Ctx;
 use crate::wire::Reconcile;
 
 /// The fingerprints and the exchange schedule of one table.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Comparison {
     tree: Tree,
     pub(crate) sync: Sync,

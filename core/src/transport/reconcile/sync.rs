@@ -1,10 +1,9 @@
 //! Decides when to start an exchange for one table, and repeats exchanges that find differences (rule B9).
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::exchange::Exchange;
 use super::{Fingerprints, Peer, Table};
@@ -12,6 +11,7 @@ use crate::api::config::MembershipConfig;
 use crate::base::backoff::Backoff;
 use crate::base::deadlines::soonest;
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::transport::context::Ctx;
 use crate::wire::Reconcile;
@@ -39,7 +39,8 @@ const FRUITLESS_PERIODS_MAX: u32 = 6;
 /// is missing. The fingerprint of an item that never pauses even stays different, because each member keeps
 /// the one that it had last. A table that has stopped changing has no such explanation, and is compared
 /// without a pause.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Fruitless {
     /// The local root hash at the last exchange, and the time of that exchange.
     root: u64,
@@ -73,7 +74,8 @@ impl Fruitless {
 }
 
 /// A member whose root hash differs from the local one.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Difference {
     since: Time,
     /// The number of exchanges that the member has not answered, and the time of the last one.
@@ -95,14 +97,15 @@ impl Difference {
 }
 
 /// The anti-entropy schedule of one table.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Sync {
     exchange: Exchange,
     /// The time since which all received root hashes have differed from the local one. `None` if the last
     /// matched.
     mismatch_since: Option<Time>,
     /// The members whose root hashes differ. This detects a single divergent member among many that match.
-    differing: BTreeMap<NodeId, Difference>,
+    differing: SortedMap<NodeId, Difference>,
     /// This node starts no exchange before this time.
     not_before: Time,
     /// Until this time every difference starts an exchange, because the node has just started.
@@ -126,7 +129,7 @@ impl Sync {
         Self {
             exchange: Exchange::new(table),
             mismatch_since: None,
-            differing: BTreeMap::new(),
+            differing: SortedMap::new(),
             not_before: Time::ZERO,
             startup_until: Time::ZERO,
             converged: false,

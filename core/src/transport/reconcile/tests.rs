@@ -1,6 +1,5 @@
 //! Properties of the tree, and complete exchanges between two trees.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -12,6 +11,7 @@ use super::*;
 use crate::api::action::Action;
 use crate::api::config::Config;
 use crate::base::id::{Incarnation, hash64};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::transport::context::Ctx;
 use crate::transport::link::Link;
@@ -26,7 +26,7 @@ proptest! {
     #[test]
     fn root_hash_does_not_depend_on_update_history(items in prop::collection::vec((0..50_u64, any::<u64>()), 0..200)) {
         let mut updated = Tree::new();
-        let mut model = BTreeMap::new();
+        let mut model = SortedMap::new();
         for (id, fingerprint) in items {
             let value = (fingerprint % 4 != 0).then_some(fingerprint);
             updated.set(NodeId(id), value);
@@ -177,7 +177,7 @@ struct Side {
 #[derive(Default)]
 struct Numbers {
     tree: Tree,
-    tops: BTreeMap<NodeId, u64>,
+    tops: SortedMap<NodeId, u64>,
     /// Items below this id are never accepted, like the maps of departed members.
     accepted_from: u64,
 }

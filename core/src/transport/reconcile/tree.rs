@@ -1,11 +1,11 @@
 //! The fingerprints of one table, and the response to a range that differs.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 use crate::wire::{KeyRange, SUB_RANGES};
 
 /// If a differing range has at most this many local items, the response lists them instead of subdividing it.
@@ -89,7 +89,8 @@ pub(crate) trait Fingerprints {
 }
 
 /// The fingerprint and the item count of one sub-range.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Part {
     pub(crate) fingerprint: u64,
     /// The number of items.
@@ -117,9 +118,10 @@ impl Part {
 /// The tree stores the items by position, and updates the root incrementally. Range fingerprints are summed
 /// on demand in linear time, which happens only while tables differ. A large table also caches the sums of
 /// its widest ranges, because every request of a new member needs them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct Tree {
-    items: BTreeMap<u64, u64>,
+    items: SortedMap<u64, u64>,
     root: u64,
     /// The cached fingerprints of the 256 ranges of depth 2. Empty until the table has had [`RANGE_CACHE_THRESHOLD`]
     /// items.
@@ -270,7 +272,7 @@ mod tests {
             tree.set(NodeId(id / 2), (id % 3 == 1).then_some(id));
         }
 
-        let without_items = Tree { items: BTreeMap::new(), ..tree.clone() };
+        let without_items = Tree { items: SortedMap::new(), ..tree.clone() };
         for range in (0..16).map(|index| KeyRange::ROOT.child(index)).chain([KeyRange::ROOT]) {
             assert_eq!(without_items.parts(range), tree.sum_parts(range));
         }

@@ -278,9 +278,7 @@ mod tests {
     fn unknown_field_gets_one_warning() {
         let backup = read(&"\n{\"key\":\"k\",\"value\":\"v\",\"ttl_ms\":1}".repeat(3)).expect("valid");
         let warnings: Vec<_> = backup.warnings().collect();
-        assert!(
-            matches!(&warnings[..], [warning] if warning.contains("\"ttl_ms\" is ignored (first in line 2)"))
-        );
+        std::assert_matches!(&warnings[..], [warning] if warning.contains("\"ttl_ms\" is ignored (first in line 2)"));
     }
 
     #[test]

@@ -203,11 +203,11 @@ mod tests {
         let capacity = (NOTICES_BYTES_MAX / 230) as u64;
         assert_eq!((0..capacity + 3).map(|seq| backlog.add(broadcast(seq, 100))).sum::<u64>(), 3);
         backlog.record_dropped(2);
-        assert!(matches!(backlog.next(), Task::ReportDropped(5)));
+        std::assert_matches!(backlog.next(), Task::ReportDropped(5));
         assert_eq!(run(&backlog), 3, "the oldest are lost");
 
         backlog.add(broadcast(capacity + 3, NOTICES_BYTES_MAX));
         assert_eq!(backlog.close(Duration::ZERO), (1, capacity - 1), "drops are reported at shutdown");
-        assert!(matches!(backlog.next(), Task::Stop));
+        std::assert_matches!(backlog.next(), Task::Stop);
     }
 }

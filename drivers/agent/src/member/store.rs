@@ -188,18 +188,15 @@ mod tests {
         follower.next(node.store());
 
         execute(&mut node, Command::Write(vec![Write::delete("victim")]));
-        assert!(matches!(
+        std::assert_matches!(
             changes(&node, &mut follower).as_slice(),
             [Reply::Changed(ValueView { value: None, .. })]
-        ));
+        );
 
         for number in 0..=CHANGES_MAX {
             execute(&mut node, Command::Write(vec![Write::put("stays", number.to_string())]));
         }
         let replies = changes(&node, &mut follower);
-        assert!(
-            matches!(replies.as_slice(), [Reply::MissedChanges { values: 1 }, Reply::Changed(_)]),
-            "{replies:?}"
-        );
+        std::assert_matches!(replies.as_slice(), [Reply::MissedChanges { values: 1 }, Reply::Changed(_)]);
     }
 }

@@ -92,6 +92,6 @@ mod tests {
         assert_eq!(id(composed, "shop"), id(decomposed, "shop"));
         let typed = key(decomposed, true, "shop").expect("a key").id().to_string();
         assert_ne!(typed, id(composed, "shop"));
-        assert!(matches!(key("short", false, "shop"), Err(Failure::Usage(_))));
+        std::assert_matches!(key("short", false, "shop"), Err(Failure::Usage(_)));
     }
 }

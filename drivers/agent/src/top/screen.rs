@@ -344,7 +344,7 @@ mod tests {
         assert_eq!(second(&mut state).as_deref(), Some("healthy: 3 members are alive"));
 
         state.check_staleness(now + Duration::from_secs(4));
-        assert!(matches!(state.agent_status, AgentStatus::Unresponsive(_)));
+        std::assert_matches!(state.agent_status, AgentStatus::Unresponsive(_));
         state.agent_status = AgentStatus::Unresponsive(Duration::from_secs(65));
         let silent = "OLD: no response from the agent for 1m 5s; the data below is stale";
         assert_eq!(second(&mut state).as_deref(), Some(silent));

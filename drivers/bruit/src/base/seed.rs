@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn seeds_are_addresses_or_names_with_a_port() {
-        assert!(matches!("[::1]:7000".parse(), Ok(Seed::Addr(_))));
+        std::assert_matches!("[::1]:7000".parse(), Ok(Seed::Addr(_)));
         assert_eq!("web.example:7000".parse(), Ok(Seed::Name("web.example:7000".to_owned())));
 
         assert_rejected("web.example", "port is missing");
@@ -249,6 +249,6 @@ mod tests {
     #[test]
     fn interface_name_resolves_to_scope_id() {
         let found = look_up("[fe80::1%lo]:7000").expect("every machine has this interface");
-        assert!(matches!(found.as_slice(), [SocketAddr::V6(addr)] if addr.scope_id() > 0), "{found:?}");
+        std::assert_matches!(found.as_slice(), [SocketAddr::V6(addr)] if addr.scope_id() > 0);
     }
 }

@@ -4,12 +4,12 @@
 //! simulated run is reproducible.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
 use bruit_core::requests::RequestId;
+use bruit_core::sorted::SortedMap;
 use bruit_core::store::Cursor;
 use bruit_core::{Node, Notice};
 
@@ -83,21 +83,21 @@ pub(crate) struct Waiters(Arc<Mutex<Registry>>);
 
 #[derive(Debug, Default)]
 struct Registry {
-    topics: BTreeMap<Topic, BTreeMap<u64, Waker>>,
+    topics: SortedMap<Topic, SortedMap<u64, Waker>>,
     created: u64,
     /// The number of existing watches on each key space, whether or not they wait.
-    key_watches: BTreeMap<KeySpace, usize>,
+    key_watches: SortedMap<KeySpace, usize>,
     /// For each store with registered watchers, the position up to which no change has concerned them.
-    examined: BTreeMap<KeySpace, Cursor>,
+    examined: SortedMap<KeySpace, Cursor>,
     /// That position for each watcher that has been woken, and has not read its changes yet.
-    skipped: BTreeMap<u64, Cursor>,
+    skipped: SortedMap<u64, Cursor>,
     /// The wake-ups that are due, in order. It is `Some` only while a [`DeferredWakes`] exists.
     deferred: Option<Vec<Waker>>,
 }
 
 impl Registry {
     /// Removes the waiters of a topic, and returns their wakers.
-    fn take(&mut self, topic: &Topic) -> BTreeMap<u64, Waker> {
+    fn take(&mut self, topic: &Topic) -> SortedMap<u64, Waker> {
         let wakers = self.topics.remove(topic).unwrap_or_default();
         if let Topic::Keys(space, _) = topic
             && let Some(examined) = self.examined.get(space)
@@ -113,8 +113,8 @@ impl Registry {
     }
 
     /// Removes the watchers of the keys that have changed, and returns their wakers.
-    fn take_watchers(&mut self, space: KeySpace, node: &Node) -> BTreeMap<u64, Waker> {
-        let mut wakers = BTreeMap::new();
+    fn take_watchers(&mut self, space: KeySpace, node: &Node) -> SortedMap<u64, Waker> {
+        let mut wakers = SortedMap::new();
         let examined = self.examined.get(&space).copied().filter(|_| self.watched(space).next().is_some());
         let Some(examined) = examined else { return wakers };
 

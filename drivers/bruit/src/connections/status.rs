@@ -1,8 +1,9 @@
 //! The metrics and the health warnings of the transport.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
+
+use bruit_core::sorted::SortedMap;
 
 use crate::monitoring::health::{HealthWarning, WarningId};
 use crate::monitoring::metrics::{Metric, Metrics};
@@ -76,7 +77,7 @@ pub(super) struct Status {
     pub(super) dropped_datagrams: u64,
     /// The time and the description of the latest handshake that has shown a wrong setting.
     pub(super) failed_handshake: Option<(Instant, String)>,
-    faults: BTreeMap<SocketAddr, FaultRecord>,
+    faults: SortedMap<SocketAddr, FaultRecord>,
     /// How often the thread has woken up.
     #[cfg(test)]
     pub(super) turns: u64,

@@ -6,12 +6,12 @@
 //! while the node has no quorum. Voters that return without their disks must soon meet a member that remembers the
 //! cluster, or they found another one.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bruit_core::Backoff;
 use bruit_core::Time;
+use bruit_core::sorted::SortedMap;
 
 /// The interval at which a successfully resolved DNS name is resolved again.
 pub(crate) const RESOLVE_INTERVAL: Duration = Duration::from_secs(60);
@@ -73,7 +73,7 @@ fn is_not_found(error: &str) -> bool {
 /// The DNS names in use, each with its latest addresses and the time of its next lookup.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DnsCache {
-    entries: BTreeMap<String, Entry>,
+    entries: SortedMap<String, Entry>,
 }
 
 impl DnsCache {

@@ -123,12 +123,12 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("peers");
         let mut file = PeersFile::new(path.clone());
-        assert!(matches!(file.refresh().as_slice(), [Trouble::PeersFile { .. }]));
+        std::assert_matches!(file.refresh().as_slice(), [Trouble::PeersFile { .. }]);
         assert_eq!(file.refresh(), vec![], "reported once");
 
         fs::write(&path, "# ours\n10.0.0.1:7000  # one\n\nweb-2\nweb-3:7000\n").expect("written");
         let troubles = file.refresh();
-        assert!(matches!(troubles.as_slice(), [Trouble::PeersLine(BadLine { line: 4, .. })]), "{troubles:?}");
+        std::assert_matches!(troubles.as_slice(), [Trouble::PeersLine(BadLine { line: 4, .. })]);
         assert_eq!(
             file.peers.iter().map(ToString::to_string).collect::<Vec<_>>(),
             ["10.0.0.1:7000", "web-3:7000"]
@@ -140,7 +140,7 @@ mod tests {
         assert_eq!(file.peers.len(), 1);
 
         fs::remove_file(&path).expect("removed");
-        assert!(matches!(file.refresh().as_slice(), [Trouble::PeersFile { .. }]));
+        std::assert_matches!(file.refresh().as_slice(), [Trouble::PeersFile { .. }]);
         assert_eq!(file.peers.len(), 1, "the peers stay");
     }
 

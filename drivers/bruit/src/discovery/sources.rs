@@ -330,10 +330,10 @@ mod tests {
 
         sources.add_names(["127.0.0.8:7000".to_owned()]);
         assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Peers)) && addr_count() == 2);
-        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::LookedUp)));
+        std::assert_matches!(receiver.recv_timeout(timeout), Ok(Feed::LookedUp));
 
         std::fs::write(&path, "127.0.0.9:7000\n127.0.0.7:7000\nnonsense\n").expect("written");
-        assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Trouble(Trouble::PeersLine(_)))));
+        std::assert_matches!(receiver.recv_timeout(timeout), Ok(Feed::Trouble(Trouble::PeersLine(_))));
         assert!(matches!(receiver.recv_timeout(timeout), Ok(Feed::Peers)) && addr_count() == 3);
         assert_eq!(sources.shown().len(), 3);
 

@@ -12,6 +12,7 @@ use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
+use bruit_core::sorted::SortedSet;
 use bruit_core::{ArchiveTag, Slot};
 
 use crate::base::trouble::Trouble;
@@ -36,7 +37,7 @@ struct Failures {
     slots: BTreeSet<Slot>,
     /// The threads for which the whole directory has failed: another process has locked it, or deleted files
     /// cannot be rewritten. This is reported as a failed write of [`Slot::Generations`].
-    directory: BTreeSet<Lane>,
+    directory: SortedSet<Lane>,
 }
 
 impl Unwritten {

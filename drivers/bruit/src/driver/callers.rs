@@ -1,9 +1,8 @@
 //! The callers that wait for the results of commands.
 
-use std::collections::BTreeMap;
-
 use bruit_core::admin::{AdminError, AdminResponse};
 use bruit_core::requests::{RequestId, TakenRequest};
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Answer, Config, Notice, PingId, Rejected};
 
 use super::register_callers::{self, RegisterCallers};
@@ -42,9 +41,9 @@ pub(super) struct Callers {
     pub(super) register_watches: RegisterWatches,
     /// The callers that wait for the holder of a lock, each with its name.
     pub(super) lock_holders: Vec<(String, ResultSender<Option<LockHolder>, Rejected>)>,
-    pub(super) requests: BTreeMap<RequestId, RequestCaller>,
-    pub(super) admin: BTreeMap<RequestId, AdminCaller>,
-    pub(super) pings: BTreeMap<PingId, Option<PingResult>>,
+    pub(super) requests: SortedMap<RequestId, RequestCaller>,
+    pub(super) admin: SortedMap<RequestId, AdminCaller>,
+    pub(super) pings: SortedMap<PingId, Option<PingResult>>,
 }
 
 impl Callers {
@@ -53,9 +52,9 @@ impl Callers {
             registers: RegisterCallers::new(config.registers.effective_timeout(config)),
             register_watches: RegisterWatches::default(),
             lock_holders: Vec::new(),
-            requests: BTreeMap::new(),
-            admin: BTreeMap::new(),
-            pings: BTreeMap::new(),
+            requests: SortedMap::new(),
+            admin: SortedMap::new(),
+            pings: SortedMap::new(),
         }
     }
 

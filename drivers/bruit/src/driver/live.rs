@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bruit_core::sorted::SortedMap;
 use bruit_core::store::{Cursor, Maps, Revision};
 use bruit_core::{Member, NodeId};
 
@@ -47,7 +48,7 @@ pub(crate) struct LiveFollower {
     /// The end of the maps' changes, as of the last read.
     cursor: Option<Cursor>,
     /// The maps of the last snapshot. Once the reader has dropped that, they can be changed in place.
-    copies: BTreeMap<NodeId, MapCopy>,
+    copies: SortedMap<NodeId, MapCopy>,
 }
 
 /// The copy of one member's current map.
@@ -68,7 +69,7 @@ impl LiveFollower {
     /// Creates a reader that starts with the current snapshot.
     #[must_use]
     pub(crate) const fn new(prefix: String) -> Self {
-        Self { prefix, seen_versions: None, cursor: None, copies: BTreeMap::new() }
+        Self { prefix, seen_versions: None, cursor: None, copies: SortedMap::new() }
     }
 
     /// Returns whether a member or a map may have changed since the last read.
@@ -103,9 +104,9 @@ impl LiveFollower {
     }
 
     /// Returns each member's keys that have changed since the last read, unless they are too many to know.
-    fn take_changed_keys(&mut self, store: Maps<'_>) -> Option<BTreeMap<NodeId, Vec<String>>> {
+    fn take_changed_keys(&mut self, store: Maps<'_>) -> Option<SortedMap<NodeId, Vec<String>>> {
         let since = self.cursor.replace(store.cursor())?;
-        let mut keys: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut keys: SortedMap<_, Vec<_>> = SortedMap::new();
         for change in store.changes(&self.prefix, since).ok()? {
             keys.entry(change.owner).or_default().push(change.key.into_owned());
         }

@@ -4,10 +4,11 @@
 //! A new request ends the member's reservation at the leader. After a loss, the next user therefore waits
 //! until the former holder has stopped its work, or until its grace period has expired.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bruit_core::locks::{LockState, stop_grace};
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Command, Event, Outbox, Phase, Rejected, Time};
 
 use super::Driver;
@@ -47,9 +48,9 @@ enum Terms {
 pub(super) struct LockUsers {
     /// The queue of local users (lock handles) for each lock name. The member requests the lock on behalf of
     /// the first user in the queue.
-    queues: BTreeMap<String, VecDeque<User>>,
+    queues: SortedMap<String, VecDeque<User>>,
     /// The numbers of the users in all queues.
-    queued: BTreeSet<u64>,
+    queued: SortedSet<u64>,
     /// For each lost lock, the end of the grace period in which its former holder must stop its work.
     stopping: BTreeMap<String, Time>,
     last_user: u64,
@@ -60,7 +61,7 @@ pub(super) struct LockUsers {
 #[derive(Debug)]
 pub(super) struct LeaveGrace {
     /// The locks that were held when the leave began. The leave ends their tokens, but keeps them reserved.
-    held: BTreeSet<String>,
+    held: SortedSet<String>,
     until: Time,
 }
 

@@ -1,6 +1,6 @@
 //! The callers of register requests, and the queue of the requests that exceed the node's limit.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use bruit_core::Time;
 use bruit_core::registers::{
     RegisterError as ErrorKind, RegisterRequest, RegisterResponse, RequestId, RequestQueue,
 };
+use bruit_core::sorted::SortedMap;
 
 use super::update_turns::Turns;
 use super::updates::Updates;
@@ -62,7 +63,7 @@ pub(super) struct RegisterCallers {
     /// The requests that a simulator holds back as if their threads were not scheduled, each with the end of its
     /// delay. They enter the queue in order, and its timeout starts only then.
     pub(super) delayed: VecDeque<(Time, RegisterRequest, Caller)>,
-    pub(super) in_flight: BTreeMap<RequestId, Caller>,
+    pub(super) in_flight: SortedMap<RequestId, Caller>,
     pub(super) updates: Updates,
     /// When the leader last finished a request of this member.
     pub(super) served_at: Option<Time>,
@@ -75,7 +76,7 @@ impl RegisterCallers {
         Self {
             queue: RequestQueue::new(default_timeout),
             delayed: VecDeque::new(),
-            in_flight: BTreeMap::new(),
+            in_flight: SortedMap::new(),
             updates: Updates::default(),
             served_at: None,
             is_submitting: false,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bruit_core::registers::{Register, RegisterError as ErrorKind};
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Command, Event, Outbox, Rejected, Time};
 
 use super::Driver;
@@ -28,7 +29,7 @@ struct SharedWatch {
 
 #[derive(Debug, Default)]
 pub(super) struct RegisterWatches {
-    by_prefix: BTreeMap<String, SharedWatch>,
+    by_prefix: SortedMap<String, SharedWatch>,
     pub(super) retry_at: Option<Time>,
 }
 

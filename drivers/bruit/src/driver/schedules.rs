@@ -3,11 +3,11 @@
 //! The leader exports every stored record, so that an alert needs no living holder. A holder also exports its
 //! own, because the leader may export no metrics.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bruit_core::election::Leadership;
 use bruit_core::registers::{RegisterRequest, RegisterResponse, RegisterState};
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Outbox, Time};
 
 use super::Driver;
@@ -20,9 +20,9 @@ const LIST_INTERVAL: Duration = Duration::from_secs(15);
 #[derive(Debug, Default)]
 pub(super) struct ExportedSchedules {
     /// The latest record that this member has read as the holder of each schedule.
-    held: BTreeMap<String, ScheduleStatus>,
+    held: SortedMap<String, ScheduleStatus>,
     /// The result of the latest list, while this member leads.
-    listed: BTreeMap<String, ScheduleStatus>,
+    listed: SortedMap<String, ScheduleStatus>,
     call: Option<RegisterCall>,
     listed_at: Time,
 }

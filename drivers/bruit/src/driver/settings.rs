@@ -222,7 +222,7 @@ mod tests {
         for persist in [PersistSeen::Every(Duration::from_secs(1)), PersistSeen::BeforeDelivery] {
             let mut persistent = settings();
             persistent.config.broadcast.persist_seen = persist;
-            assert!(matches!(persistent.clone().start(None), Err(StartError::NoStateDir)));
+            std::assert_matches!(persistent.clone().start(None), Err(StartError::NoStateDir));
             persistent.state_dir = Some(dir.path().to_owned());
             persistent.start(None).expect("starts");
         }
@@ -312,7 +312,7 @@ mod tests {
         let persistent = Settings { state_dir: Some(dir.path().to_owned()), ..settings() };
         let obstacle = dir.path().join("epoch.new");
         std::fs::create_dir(&obstacle).expect("created");
-        assert!(matches!(persistent.clone().start(None), Err(StartError::State(StateError::Io { .. }))));
+        std::assert_matches!(persistent.clone().start(None), Err(StartError::State(StateError::Io { .. })));
 
         std::fs::remove_dir(&obstacle).expect("removed");
         drop(persistent.clone().start(None).expect("starts"));

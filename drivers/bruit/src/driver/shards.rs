@@ -3,9 +3,8 @@
 //! The driver keeps the shards that the application has not taken yet, so a slow reader misses none. If such
 //! a shard must move or is lost, no work has started on it, and the driver releases it.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bruit_core::shards::{self, ShardChange, ShardSet};
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Command, Event, Outbox, Rejected};
 
 use super::Driver;
@@ -16,19 +15,19 @@ struct HandledSet {
     /// been dropped and the set is closing.
     handle: Option<u64>,
     /// The fencing token of each shard that this member has gained but the application has not taken yet.
-    gained: BTreeMap<u16, u64>,
+    gained: SortedMap<u16, u64>,
     /// The weight to restore, while the set has weight 0 because its runtime is blocked.
     suspended_weight: Option<u16>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct ShardUsers {
-    sets: BTreeMap<String, HandledSet>,
+    sets: SortedMap<String, HandledSet>,
     /// The release commands to run after the current event.
     releases: Vec<Command>,
     last_handle: u64,
     /// The shards that have a task. A task that cannot be cancelled can outlive its shard, and even its set.
-    tasks: BTreeSet<(String, u16)>,
+    tasks: SortedSet<(String, u16)>,
     /// Why the driver gives up a shard, while the node handles that command.
     pub(super) abandon_reason: Option<&'static str>,
 }

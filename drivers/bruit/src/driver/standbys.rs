@@ -3,12 +3,12 @@
 //! A schedule without a record may be new, or its record may have been deleted or lost. Its holder may make
 //! up for a due time only if no other process can have started that run.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bruit_core::locks::LockState;
 use bruit_core::quorum::QuorumState;
 use bruit_core::registers::RegisterState;
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Node, Notice, Time};
 
 use super::Driver;
@@ -19,7 +19,7 @@ pub(super) struct Standbys {
     ///
     /// Each has the time of its request, or of the end of another member's turn. That is `None` during the
     /// turn.
-    requests: BTreeMap<String, Option<Time>>,
+    requests: SortedMap<String, Option<Time>>,
     /// The latest change of the quorum state or the roster, or the latest sign of a recovery.
     disturbed_at: Time,
 }

@@ -3,12 +3,12 @@
 //! A node on a dedicated thread keeps renewing its locks while the application's runtime is blocked. The
 //! supervisor of the tasks therefore sends a heartbeat, which the node's thread checks.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bruit_core::limits::LOCKS_MAX;
+use bruit_core::sorted::SortedSet;
 use bruit_core::{Field, Outbox, Rejected, Time};
 
 use super::Driver;
@@ -118,7 +118,7 @@ impl Driver {
             Supervised::Singleton(name) => Some(name.as_str()),
             Supervised::Shards { .. } => None,
         });
-        let len = others.chain([name]).collect::<BTreeSet<_>>().len();
+        let len = others.chain([name]).collect::<SortedSet<_>>().len();
         if len > LOCKS_MAX {
             Err(Rejected::TooMany { what: Field::Locks, len, max: LOCKS_MAX })
         } else {

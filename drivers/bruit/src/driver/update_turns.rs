@@ -12,11 +12,11 @@
 //! A change runs in its caller's task, on a copy. The turn accepts it only if no other change was accepted meanwhile,
 //! so a caller that is slow, dropped or never polled holds nothing that the others need.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bruit_core::registers::{Fence, Register, RegisterError as ErrorKind, RegisterRequest, RegisterResponse};
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Backoff, Expect, Time, Version};
 
 use crate::base::oneshot::{Call, ResultSender};
@@ -101,7 +101,7 @@ struct Batch {
     expect: Expect,
     value: Option<Arc<[u8]>>,
     /// The callers that have not responded yet.
-    invited: BTreeSet<UpdateId>,
+    invited: SortedSet<UpdateId>,
     /// The callers whose changes `value` contains. Some may have been dropped since.
     changed: Vec<Change>,
     /// The callers whose changes have failed on an unconfirmed value.
@@ -124,7 +124,7 @@ impl Batch {
             terms,
             expect,
             value,
-            invited: BTreeSet::new(),
+            invited: SortedSet::new(),
             changed,
             failed,
             closes_at: Time::ZERO,
@@ -157,7 +157,7 @@ enum Stage {
     Idle,
     Reading {
         terms: Terms,
-        readers: BTreeMap<UpdateId, Waiter>,
+        readers: SortedMap<UpdateId, Waiter>,
     },
     Changing(Batch),
     Writing(Batch),
@@ -172,9 +172,9 @@ pub(super) struct Turns {
     stage: Stage,
     /// A change that has outlasted its turn. Without a write of its own, slow callers would displace each other forever.
     late: Option<Batch>,
-    waiting: BTreeMap<UpdateId, Waiter>,
+    waiting: SortedMap<UpdateId, Waiter>,
     /// When each of `waiting` expires.
-    expiries: BTreeSet<(Time, UpdateId)>,
+    expiries: SortedSet<(Time, UpdateId)>,
     /// The number of conflicts since the last successful write.
     conflicts: u32,
 }
@@ -247,7 +247,7 @@ impl Turns {
         Some(waiter)
     }
 
-    fn take_waiters(&mut self, terms: Terms) -> BTreeMap<UpdateId, Waiter> {
+    fn take_waiters(&mut self, terms: Terms) -> SortedMap<UpdateId, Waiter> {
         let equal = self.waiting.iter().filter(|(_, waiter)| waiter.application.terms == terms);
         let ids: Vec<UpdateId> = equal.map(|(id, _)| *id).collect();
         ids.into_iter().filter_map(|id| Some((id, self.take_waiter(id)?))).collect()
@@ -329,7 +329,7 @@ impl Turns {
     fn invite(
         &mut self,
         terms: Terms,
-        readers: BTreeMap<UpdateId, Waiter>,
+        readers: SortedMap<UpdateId, Waiter>,
         register: Option<Register>,
         now: Time,
     ) {

@@ -3,11 +3,12 @@
 //! Only one of a member's concurrent compare-and-sets of a key could succeed, so its updates of that key take
 //! [turns](super::update_turns). This file keeps the turns of all keys, and their timers.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bruit_core::Time;
 use bruit_core::registers::RegisterRequest;
+use bruit_core::sorted::{SortedMap, SortedSet};
 
 use super::update_turns::{Terms, Turns, UpdateId};
 use crate::error::register::RegisterError;
@@ -22,9 +23,9 @@ pub(super) struct TurnRequest {
 
 #[derive(Debug, Default)]
 pub(super) struct Updates {
-    by_key: BTreeMap<Arc<str>, Turns>,
+    by_key: SortedMap<Arc<str>, Turns>,
     /// The next deadline of each key that has one.
-    deadlines: BTreeSet<(Time, Arc<str>)>,
+    deadlines: SortedSet<(Time, Arc<str>)>,
     /// The requests that the driver must start.
     requests: VecDeque<TurnRequest>,
     last_id: u64,

@@ -1,10 +1,11 @@
 //! The application's files: their durable contents, and the thread that writes them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bruit_core::Backoff;
+use bruit_core::sorted::SortedMap;
 
 use super::outlet::Outlet;
 use crate::base::trouble::Trouble;
@@ -59,7 +60,7 @@ impl Results {
 /// The files of one application. Dropping this value waits for the pending writes.
 #[derive(Debug)]
 pub(super) struct Files {
-    by_name: BTreeMap<String, File>,
+    by_name: SortedMap<String, File>,
     queue: Arc<Queue<String>>,
     results: Results,
 }

@@ -7,7 +7,6 @@ mod recent;
 pub mod registers;
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -15,6 +14,7 @@ use bruit_core::election::Leadership;
 use bruit_core::election::{StartupWait, WaitReason};
 use bruit_core::quorum::{FirstRoster, NodeStatus, Roster};
 use bruit_core::requests::ShardRequest;
+use bruit_core::sorted::SortedSet;
 use bruit_core::text::quoted;
 use bruit_core::{ElectionMode, Member, Node, NodeId, Phase, Readiness, Time};
 use serde::{Deserialize, Serialize};
@@ -356,7 +356,7 @@ pub fn voters(node: &Node, names: &[String]) -> Option<HealthWarning> {
         FirstRoster::Exists => {
             let roster_voters =
                 quorum.nodes().filter(|node| node.seat.voter).map(|node| node.seat.name.as_str());
-            let roster_voters: BTreeSet<_> = roster_voters.collect();
+            let roster_voters: SortedSet<_> = roster_voters.collect();
             let is_same = roster_voters == names.iter().map(String::as_str).collect();
             if is_same {
                 return None;

@@ -190,7 +190,7 @@ mod tests {
             ("BRUIT_TAG", "role=${ROLE}"),
         ] {
             let warnings = check(variable, value).expect(value);
-            assert!(matches!(&warnings[..], [only] if only.contains("unexpanded variable")), "{warnings:?}");
+            std::assert_matches!(&warnings[..], [only] if only.contains("unexpanded variable"));
         }
 
         for (variable, value) in [

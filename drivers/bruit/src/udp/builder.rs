@@ -1,6 +1,5 @@
-//! The builder, which configures and starts a node.
+//! Starts a node of the blocking API.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -10,13 +9,12 @@ use mio::net::UdpSocket;
 use mio::{Interest, Poll, Token, Waker};
 
 use crate::base::waiters::Topic;
+use crate::builder::Builder;
 use crate::driver::{Driver, FETCH_WAIT};
 use crate::error::StartError;
 use crate::handle::turn::Turn;
-use crate::host::{App, Host};
-use crate::platform::runtime::Runtime;
 use crate::setup::env::{JOIN_WAIT, has_started, start_result};
-use crate::setup::{self, BindTarget, Opened, Setup};
+use crate::setup::{self, BindTarget, Opened};
 use crate::subscriptions::notices::Notices;
 use crate::udp::event_loop::{EventLoop, Receivers};
 use crate::udp::handle::Bruit;
@@ -24,16 +22,6 @@ use crate::udp::wake::{PollWaker, ThreadWakeUp, wait};
 
 /// The poller token that identifies the waker. Each socket uses its index as its poller token.
 const WAKER: Token = Token(usize::MAX);
-
-/// Configures and starts a node.
-///
-/// A service uses [`from_env`](Self::from_env) and [`connect`](Self::connect).
-/// To set everything in code, use [`Bruit::builder`] and [`start`](Self::start).
-#[derive(Clone, Debug)]
-#[must_use = "it does nothing until it is started"]
-pub struct Builder {
-    setup: Setup,
-}
 
 /// # Creating a node
 ///
@@ -68,18 +56,8 @@ impl Bruit {
     }
 }
 
+/// # Starting a node
 impl Builder {
-    const fn of(setup: Setup) -> Self {
-        Self { setup }
-    }
-
-    /// The blocking driver always runs on the operating system.
-    const fn ambient_runtime() -> Option<Arc<dyn Runtime>> {
-        None
-    }
-
-    builder_methods!();
-
     /// Starts the node, joins the cluster, and waits until the node has checked that its name is free.
     ///
     /// If a synced member responds, this also waits for its KV keys and the member maps, for at most 10 s. After
@@ -152,44 +130,6 @@ impl Builder {
 
     fn start_at(self, target: &BindTarget) -> Result<(Bruit, Notices), StartError> {
         run(self.setup.open(target, None)?)
-    }
-}
-
-/// # Your own event loop
-impl Builder {
-    /// Returns the address that the loop of a [`host`](Self::host) should bind: that of [`bind`](Self::bind) or
-    /// `BRUIT_BIND`, or else `0.0.0.0:7946`.
-    ///
-    /// Unlike [`connect`](Self::connect), the default covers only IPv4. For IPv6 members, set
-    /// `BRUIT_BIND=[::]:7946`.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the address is not `host:port`, or cannot be resolved.
-    pub fn bind_addr(&self) -> Result<SocketAddr, StartError> {
-        self.setup.resolve_bind_address()
-    }
-
-    /// Starts a member that runs `app` in your own event loop, and joins through the [`seeds`](Self::seeds).
-    ///
-    /// `local` is the address of the loop's socket. Other threads call `waker` to end the loop's current or next sleep.
-    /// It must neither block nor use the host. This call waits for the disk, but not for the network.
-    ///
-    /// With a [`multicast`](Self::multicast) group, the loop must join that group, and pass its datagrams to
-    /// port 0.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a setting or a seed is invalid, or if a directory is unusable. The loop owns the transport, so a
-    /// [`socket`](Self::socket) is an error too.
-    #[doc(alias = "sans-IO", alias = "embed", alias = "mio")]
-    pub fn host<A: App>(
-        self,
-        app: A,
-        local: SocketAddr,
-        waker: impl Fn() + Send + Sync + 'static,
-    ) -> Result<Host<A>, StartError> {
-        Host::start(self.setup, app, local, Box::new(waker))
     }
 }
 

@@ -6,7 +6,8 @@ use bruit_core::{
     MessageId, Time,
     broadcast::{History, Order},
 };
-use std::collections::BTreeSet;
+
+use bruit_core::sorted::SortedSet;
 
 use super::JOIN_TOLERANCE;
 use crate::base::Index;
@@ -29,7 +30,7 @@ struct CachedMessage<'a> {
     id: MessageId,
     sent: &'a Sent,
     side: &'a [Index],
-    holders: BTreeSet<Index>,
+    holders: SortedSet<Index>,
 }
 
 impl CachedMessage<'_> {
@@ -135,7 +136,7 @@ impl Check<CheckContext<'_>> for Delivery {
                 let is_holder = |node: &Index| {
                     cx.messages.receiver(*node).delivery_count(id) > 0 && cx.nodes.caches(*node, id)
                 };
-                let holders: BTreeSet<Index> = side.iter().copied().filter(is_holder).collect();
+                let holders: SortedSet<Index> = side.iter().copied().filter(is_holder).collect();
                 let case = CachedMessage { id, sent, side: &side, holders };
                 if !case.holders.is_empty() {
                     for node in &side {

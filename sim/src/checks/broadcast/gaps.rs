@@ -6,8 +6,8 @@
 //! `Lost`, or still being requested.
 
 use core::ops::Range;
-use std::collections::BTreeMap;
 
+use bruit_core::sorted::SortedMap;
 use bruit_core::{
     MessageId, NodeId, Notice, Time,
     broadcast::{Mark, Order},
@@ -28,7 +28,7 @@ const SPREADING_MIN: u32 = 1_024;
 /// each delivery, each loss report, and each node's final high-water marks.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Gaps {
-    contacts: BTreeMap<Index, Contact>,
+    contacts: SortedMap<Index, Contact>,
 }
 
 #[derive(Clone, Debug, Default)]

@@ -1,7 +1,6 @@
 //! CB13: a member that leaves hands over its broadcasts, or reports that it has not (rule C20).
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Command, MemberChange, MessageId, Notice, Time};
 
 use super::JOIN_TOLERANCE;
@@ -17,16 +16,16 @@ const FOLLOWED_PERIODS: u32 = 20;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HandOver {
     /// For each leave that has reported no loss, the members that were alive in its view throughout.
-    leaves: BTreeMap<Index, Vec<Index>>,
+    leaves: SortedMap<Index, Vec<Index>>,
     /// The processes that have ever begun to leave.
-    leavers: BTreeSet<Index>,
+    leavers: SortedSet<Index>,
     /// The processes that have completed a leave without a loss, and have not joined again.
-    departed: BTreeSet<Index>,
+    departed: SortedSet<Index>,
     /// The messages that a member other than the origin has delivered.
-    delivered: BTreeSet<MessageId>,
+    delivered: SortedSet<MessageId>,
     /// When each process has last joined, or seen a change of a member other than a leave.
-    view_changed_at: BTreeMap<Index, Time>,
-    handed_over: BTreeMap<MessageId, HandedOver>,
+    view_changed_at: SortedMap<Index, Time>,
+    handed_over: SortedMap<MessageId, HandedOver>,
 }
 
 /// A message that has not reached all members, so that its departed origin relied on a confirmation.

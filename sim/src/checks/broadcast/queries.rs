@@ -1,8 +1,7 @@
 //! CB12: only the requester receives the responses to a query, at most one per member and before the deadline
 //! (rule C14). A direct query runs only on the members that it names, at most once on each (rule C15).
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Answer, Command, MessageId, NodeId, Notice, Reply, Time};
 use core::time::Duration;
 
@@ -20,16 +19,16 @@ const RESPONSE_TIME: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Queries {
     /// The timeout of the query command that each process is handling.
-    pending_timeouts: BTreeMap<Index, Duration>,
+    pending_timeouts: SortedMap<Index, Duration>,
     /// The target members of the query command that each process is handling.
-    pending_targets: BTreeMap<Index, Vec<NodeId>>,
+    pending_targets: SortedMap<Index, Vec<NodeId>>,
     /// The target members of each direct query.
-    targets: BTreeMap<MessageId, Vec<NodeId>>,
+    targets: SortedMap<MessageId, Vec<NodeId>>,
     /// The direct queries that each member has run, in any of its processes.
-    executed: BTreeSet<(NodeId, MessageId)>,
-    outgoing: BTreeMap<(Index, MessageId), OutgoingQuery>,
+    executed: SortedSet<(NodeId, MessageId)>,
+    outgoing: SortedMap<(Index, MessageId), OutgoingQuery>,
     /// The queries that the current boot of a process has received, and when.
-    received: BTreeMap<(Index, MessageId), Time>,
+    received: SortedMap<(Index, MessageId), Time>,
 }
 
 #[derive(Clone, Debug)]
@@ -38,7 +37,7 @@ struct OutgoingQuery {
     within: Duration,
     /// The deadline on the requester's clock.
     deadline: Time,
-    responded: BTreeSet<NodeId>,
+    responded: SortedSet<NodeId>,
     has_ended: bool,
 }
 
@@ -209,7 +208,7 @@ impl Check<CheckContext<'_>> for Queries {
                     let at = cx.at;
                     let deadline = now + within;
                     let outgoing =
-                        OutgoingQuery { at, within, deadline, responded: BTreeSet::new(), has_ended: false };
+                        OutgoingQuery { at, within, deadline, responded: SortedSet::new(), has_ended: false };
                     self.outgoing.insert((node, *id), outgoing);
                 }
             }

@@ -1,7 +1,6 @@
 //! CB11: delivery reports are accurate, and each report completes (rule C6).
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Answer, MemberState, MessageId, NodeId, Notice, Time, broadcast::Reached};
 
 use crate::base::Index;
@@ -14,14 +13,14 @@ use crate::kernel::{Check, Happening, Memory, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reports {
     /// The members that have delivered each message, in any boot.
-    delivered_by: BTreeMap<MessageId, BTreeSet<NodeId>>,
-    open: BTreeMap<(Index, MessageId), OpenReport>,
+    delivered_by: SortedMap<MessageId, SortedSet<NodeId>>,
+    open: SortedMap<(Index, MessageId), OpenReport>,
     /// The completed reports. A report can complete before its broadcast command returns.
-    completed: BTreeSet<(Index, MessageId)>,
+    completed: SortedSet<(Index, MessageId)>,
     /// The time at which each process resumed from a snapshot. Its earlier reports are unknown to this check.
-    resumed: BTreeMap<Index, Time>,
+    resumed: SortedMap<Index, Time>,
     /// The members that a spoofer has impersonated. The spoofer may have acknowledged messages for them.
-    spoofed: BTreeSet<NodeId>,
+    spoofed: SortedSet<NodeId>,
 }
 
 /// A delivery report that has not completed.

@@ -1,6 +1,6 @@
 //! CE1: two members of one generation never hold the lease at the same instant of real time (rules E1 to E8).
 
-use std::collections::BTreeSet;
+use bruit_core::sorted::SortedSet;
 
 use super::token;
 use crate::base::Index;
@@ -12,7 +12,7 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Exclusion {
     /// The processes that were leaders after their latest event.
-    leaders: BTreeSet<Index>,
+    leaders: SortedSet<Index>,
 }
 
 /// Returns whether two processes follow rosters of different generations. Each generation may have its own

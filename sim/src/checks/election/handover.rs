@@ -3,10 +3,10 @@
 //! predecessor.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Command, Node, Notice, Time};
 
 use crate::base::Index;
@@ -26,10 +26,10 @@ pub(crate) struct Handover {
     changed_at: Time,
     /// The time at which the leader resigned, and the fencing token of its lease.
     resigned: Option<(Time, u64)>,
-    used: BTreeSet<String>,
+    used: SortedSet<String>,
     /// The first request for each unused lock, with the time at which the requester learned of the new
     /// leader.
-    waiting: BTreeMap<(Index, String), Option<Time>>,
+    waiting: SortedMap<(Index, String), Option<Time>>,
 }
 
 impl Handover {

@@ -1,8 +1,7 @@
 //! The precondition of check CE10. Tracks since when members have been healthy and connected to each other.
 
-use std::collections::BTreeMap;
-
 use bruit_core::quorum::QuorumState;
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Command, MemberChange, MemberState, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
@@ -16,9 +15,9 @@ pub(super) struct Health {
     /// The last time that the candidates or encryption keys changed, or that the members' generations
     /// differed.
     cluster_disturbed_at: Time,
-    members: BTreeMap<Index, Time>,
+    members: SortedMap<Index, Time>,
     /// The last time that each process considered each member down, or did not know that member's address.
-    views: BTreeMap<(Index, NodeId), Time>,
+    views: SortedMap<(Index, NodeId), Time>,
 }
 
 /// A majority of the voters that are healthy and directly connected. At least one of them is a candidate.

@@ -1,11 +1,11 @@
 //! CE3: members that can reach each other eventually follow one stable leader (rules E6, E7 and E10).
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::election::Leadership;
 use bruit_core::limits::LOCK_TOKENS;
 use bruit_core::locks::LockState;
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::wire::{self, LockOp, Locks, Message};
 use bruit_core::{ElectionMode, Node, NodeId, Notice, Time};
 
@@ -20,9 +20,9 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leaders {
     /// The latest leadership notice of each process.
-    notified: BTreeMap<Index, Leadership>,
+    notified: SortedMap<Index, Leadership>,
     /// The processes that have joined another one since their start.
-    in_contact: BTreeSet<Index>,
+    in_contact: SortedSet<Index>,
     /// When a candidacy or the roster last changed, or a lease ran out of tokens.
     changed_at: Time,
 }
@@ -34,7 +34,7 @@ fn may_remove_votes(index: Index, cx: &CheckContext<'_>) -> bool {
 }
 
 /// Returns whether a lock's token is the last of its lease with [`Op::TinyLimits`](crate::Op::TinyLimits).
-pub(crate) const fn is_last_tiny_token(token: u64) -> bool {
+pub const fn is_last_tiny_token(token: u64) -> bool {
     const TINY_TOKENS: u64 = 100;
     token % LOCK_TOKENS + 1 >= TINY_TOKENS
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Notice, Time};
 
 use super::leaders::Leaders;
@@ -27,9 +28,9 @@ pub(crate) struct LockProgress {
     leader: Option<Index>,
     elected: Time,
     /// When each process last requested each lock.
-    requested: BTreeMap<(String, Index), Time>,
+    requested: SortedMap<(String, Index), Time>,
     /// When each of those requests was last missing from the leader's tiny lock table.
-    rejected: BTreeMap<(String, Index), Time>,
+    rejected: SortedMap<(String, Index), Time>,
     /// When each lock was last known to be in use.
     used: BTreeMap<String, Time>,
 }

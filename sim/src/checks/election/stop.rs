@@ -3,9 +3,9 @@
 //! That time begins at the latest when the next process has proved the crash (rule E28).
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use bruit_core::locks::LockState;
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Command, Generation, Notice, Time};
 
 use super::generation_of;
@@ -16,9 +16,9 @@ use crate::kernel::{Check, Happening, Violation};
 /// Checks that a lock holder has time to stop (CE7). The check runs at each grant.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TimeToStop {
-    holders: BTreeMap<(Generation, String), Holder>,
+    holders: SortedMap<(Generation, String), Holder>,
     /// The TTL of the latest request of each process for each lock.
-    ttls: BTreeMap<(Index, String), Duration>,
+    ttls: SortedMap<(Index, String), Duration>,
 }
 
 /// The latest holder of a lock, unless it has released the lock.

@@ -1,8 +1,7 @@
 //! CE2: each leader has a greater fencing token than all earlier leaders of its generation (rule E5).
 
-use std::collections::BTreeMap;
-
 use bruit_core::election::Leadership;
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Generation, Notice, Time};
 
 use crate::checks::Exemption;
@@ -14,7 +13,7 @@ use crate::kernel::{Check, Happening, Violation};
 const RENEWAL_GRANTS: u32 = 4;
 
 /// The latest fencing token of each resource, and when it appeared.
-pub(in crate::checks) type TokenHistory<K> = BTreeMap<K, (u64, Time)>;
+pub(in crate::checks) type TokenHistory<K> = SortedMap<K, (u64, Time)>;
 
 /// Records a resource's new token, and fails with a reason unless it exceeds the previous one.
 pub(in crate::checks) fn record_token<K: Ord>(

@@ -2,9 +2,9 @@
 //! `store.persist_after` (rule D14). A value with a TTL returns until that has passed (rule D11).
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::kv::{Cursor, Keys};
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::wire::{KvChanges, KvEntries};
 use bruit_core::{Boot, Command, Event, Node, Notice, Slot, Time, Version};
 
@@ -24,7 +24,7 @@ const DOWNTIME: Duration = Duration::from_secs(100 * 24 * 3_600);
 /// Checks that KV writes reach the disk in time (CK7). The check notes a member's changes so far, waits for
 /// `persist_after`, and then looks for those changes in a node restored from the member's disk.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Durability(BTreeMap<Index, DiskState>);
+pub(crate) struct Durability(SortedMap<Index, DiskState>);
 
 #[derive(Clone, Debug, Default)]
 struct DiskState {
@@ -62,7 +62,7 @@ impl DiskState {
 }
 
 /// Returns the values without a TTL. A restored node hides the others until its initial sync has ended.
-fn versions_without_ttl(kv: Keys<'_>) -> BTreeMap<String, Version> {
+fn versions_without_ttl(kv: Keys<'_>) -> SortedMap<String, Version> {
     kv.list("")
         .filter(|entry| entry.life.is_none())
         .map(|entry| (entry.key.into_owned(), entry.version))
@@ -89,7 +89,7 @@ fn restore(
 }
 
 /// Returns the wall clocks that the KV files record.
-fn written_at(disk: &[(Slot, Vec<u8>)]) -> BTreeSet<u64> {
+fn written_at(disk: &[(Slot, Vec<u8>)]) -> SortedSet<u64> {
     let clock = |(slot, bytes): &(Slot, Vec<u8>)| {
         if *slot == Slot::Kv {
             KvEntries::read(bytes).ok()?.written_at
@@ -107,7 +107,7 @@ fn verify_ttls(
     index: Index,
     node: &Node,
     disk: &[(Slot, Vec<u8>)],
-    recent: &BTreeSet<&str>,
+    recent: &SortedSet<&str>,
     cx: &CheckContext<'_>,
 ) -> Result<(), Violation> {
     let is_lasting = |life| (LIFE_MIN..DOWNTIME / 2).contains(&life);
@@ -147,7 +147,7 @@ fn verify(index: Index, node: &Node, cursor: Cursor, cx: &CheckContext<'_>) -> R
     };
 
     cx.count_evaluation();
-    let recent: BTreeSet<&str> = changes.iter().map(|change| &*change.key).collect();
+    let recent: SortedSet<&str> = changes.iter().map(|change| &*change.key).collect();
     verify_ttls(index, node, &disk, &recent, cx)?;
 
     let restored = restore(index, &disk, 1, cx)?;

@@ -3,9 +3,9 @@
 //! writer fails.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::kv::{Change, Cursor, Keys};
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Answer, Command, Expect, Node, Notice, Version, Write};
 
 use crate::base::{Index, hash_bytes};
@@ -17,16 +17,16 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LastWrite {
     /// The writes of the command that each process is handling.
-    pending_writes: BTreeMap<Index, Vec<Write>>,
+    pending_writes: SortedMap<Index, Vec<Write>>,
     /// The hashes of all written values, by key. A value may be visible before its command returns.
-    values: BTreeSet<(String, u64)>,
+    values: SortedSet<(String, u64)>,
     /// The timestamps of all deletes and all writes with a TTL, by key.
-    removals: BTreeMap<String, Vec<u64>>,
+    removals: SortedMap<String, Vec<u64>>,
     /// The timestamp of each process's last write to each key, and whether it wrote a value without a TTL.
-    written: BTreeMap<Index, BTreeMap<String, (u64, bool)>>,
-    readers: BTreeMap<Index, Reader>,
+    written: SortedMap<Index, SortedMap<String, (u64, bool)>>,
+    readers: SortedMap<Index, Reader>,
     /// The processes that expect other members to exist.
-    expecting_peers: BTreeSet<Index>,
+    expecting_peers: SortedSet<Index>,
 }
 
 /// The KV changes that one process has exposed since it started.
@@ -34,7 +34,7 @@ pub(crate) struct LastWrite {
 struct Reader {
     cursor: Cursor,
     /// The latest version of each key.
-    seen: BTreeMap<String, Version>,
+    seen: SortedMap<String, Version>,
 }
 
 impl LastWrite {
@@ -99,7 +99,7 @@ impl LastWrite {
     fn on_changes(&mut self, node: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
         let Some(node_state) = cx.node(node) else { return Ok(()) };
         let kv = node_state.kv();
-        let new = || Reader { cursor: kv.cursor(), seen: BTreeMap::new() };
+        let new = || Reader { cursor: kv.cursor(), seen: SortedMap::new() };
         let reader = self.readers.entry(node).or_insert_with(new);
 
         // If the cursor is no longer valid, every current value counts as a change.

@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Answer, Command, Time, Version, Write};
 
 use crate::base::Index;
@@ -22,7 +23,7 @@ const SMALL_VALUE_BYTES: usize = 1_024;
 pub(crate) struct WriteProgress {
     /// The key of the current command, if it is a small write.
     small_write_key: Option<String>,
-    tracked: BTreeMap<Index, TrackedWrite>,
+    tracked: SortedMap<Index, TrackedWrite>,
     /// When each key was last deleted or written with a TTL.
     removed: BTreeMap<String, Time>,
     /// The bytes of all values written to the KV store and to member maps.

@@ -5,8 +5,8 @@
 //! must know that, and report itself as not ready.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
+use bruit_core::sorted::SortedMap;
 use bruit_core::{MemberChange, NodeId, Notice, Time};
 
 use crate::base::{FLAG_PERIODS, Index};
@@ -23,9 +23,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct BriefHiding {
     /// The members that an observer shows as Down. Each has the time since which it has been hidden although
     /// it was ready, if it was at the last scan.
-    down: BTreeMap<(Index, NodeId), Option<Time>>,
+    down: SortedMap<(Index, NodeId), Option<Time>>,
     /// When each process last raised its incarnation. A suspicion restarts a probation, and CM6 checks it.
-    refuted_at: BTreeMap<Index, Time>,
+    refuted_at: SortedMap<Index, Time>,
     next_poll: Time,
 }
 

@@ -2,9 +2,8 @@
 //! the bound. This is the time-bounded completeness of SWIM §3.1, which follows from probing in round-robin
 //! order.
 
-use std::collections::BTreeMap;
-
 use bruit_core::Time;
+use bruit_core::sorted::SortedMap;
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
@@ -15,7 +14,7 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Completeness {
     /// The time of each crash that has not been checked yet.
-    pending: BTreeMap<Index, Time>,
+    pending: SortedMap<Index, Time>,
     /// When the pending crashes are next examined.
     next_poll: Option<Time>,
 }

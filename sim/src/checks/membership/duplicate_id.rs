@@ -1,8 +1,7 @@
 //! CM13: if two processes with the same id can reach each other, one of them issues a notice and stops, and
 //! they do not keep raising each other's incarnation (rules A2a to A2c).
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{NodeId, Notice, Phase, Time};
 
 use crate::base::Index;
@@ -19,7 +18,7 @@ const EPOCHS_PER_MINUTE: u64 = 2;
 /// Checks that when two processes have the same id, one of them stops (CM13).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DuplicateId {
-    conflicts: BTreeMap<NodeId, Conflict>,
+    conflicts: SortedMap<NodeId, Conflict>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -27,7 +26,7 @@ struct Conflict {
     /// The time at which the second process was started.
     cloned: Time,
     /// The processes that have reported a duplicate in their current boot.
-    reported: BTreeSet<Index>,
+    reported: SortedSet<Index>,
     /// The number of epochs that the processes have used since the conflict began.
     epochs: u64,
 }

@@ -3,8 +3,7 @@
 
 mod boots;
 
-use std::collections::BTreeMap;
-
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Incarnation, NodeId};
 
 use crate::base::Index;
@@ -17,11 +16,11 @@ use boots::BootHistory;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Incarnations {
     /// The current incarnation of each node.
-    current: BTreeMap<Index, Incarnation>,
+    current: SortedMap<Index, Incarnation>,
     /// The incarnations that each id has issued: the greatest counter of each epoch.
-    issued: BTreeMap<NodeId, BTreeMap<u64, u32>>,
+    issued: SortedMap<NodeId, SortedMap<u64, u32>>,
     /// The incarnation in the last notice of each observer about each member.
-    reported: BTreeMap<(Index, NodeId), Incarnation>,
+    reported: SortedMap<(Index, NodeId), Incarnation>,
     boots: BootHistory,
 }
 

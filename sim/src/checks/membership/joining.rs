@@ -3,8 +3,8 @@
 //! cluster, only if that is true. CM7 checks that the sides of a healed partition merge.
 
 use core::net::SocketAddr;
-use std::collections::BTreeMap;
 
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Command, MemberChange, Node, NodeId, Notice, Time};
 
 use crate::base::Index;
@@ -17,9 +17,9 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Joining {
     /// The joins that have not been checked yet.
-    pending: BTreeMap<Index, PendingJoin>,
+    pending: SortedMap<Index, PendingJoin>,
     /// When each process last reported each member as Up.
-    reported_up: BTreeMap<(Index, NodeId), Time>,
+    reported_up: SortedMap<(Index, NodeId), Time>,
     /// When the pending joins are next examined.
     next_poll: Option<Time>,
 }

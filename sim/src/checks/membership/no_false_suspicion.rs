@@ -1,7 +1,6 @@
 //! CM16: a member that is reachable only indirectly is not suspected repeatedly.
 
-use std::collections::BTreeMap;
-
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Incarnation, MemberChange, NodeId, Time};
 
 use crate::base::Index;
@@ -16,9 +15,9 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NoFalseSuspicion {
     /// When each member was first suspected at each incarnation. A refutation raises the incarnation.
-    suspected_at: BTreeMap<(NodeId, Incarnation), Time>,
+    suspected_at: SortedMap<(NodeId, Incarnation), Time>,
     /// When any observer last reported each member as Up.
-    returned: BTreeMap<NodeId, Time>,
+    returned: SortedMap<NodeId, Time>,
 }
 
 /// Returns whether a third member can relay probes between `observer` and `subject`.

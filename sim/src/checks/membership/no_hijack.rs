@@ -1,8 +1,8 @@
 //! CM18: a spoofer cannot hijack a member's traffic.
 
 use core::net::SocketAddr;
-use std::collections::{BTreeMap, BTreeSet};
 
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::wire::{Kind, describe};
 use bruit_core::{Route, Time};
 
@@ -16,13 +16,13 @@ use crate::network::BRUIT_PORT;
 /// heard from the spoofer's victim since the last fault between the two.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NoHijack {
-    spoofers: BTreeMap<SocketAddr, Spoofer>,
+    spoofers: SortedMap<SocketAddr, Spoofer>,
     /// The datagrams that spoofers have sent.
-    forged: BTreeSet<Vec<u8>>,
+    forged: SortedSet<Vec<u8>>,
     /// The arrival time of the latest datagram, by sender and receiver.
     last_received: Lookup<(u32, u32), Time>,
     /// The current address of each process that has moved.
-    moved: BTreeMap<Index, SocketAddr>,
+    moved: SortedMap<Index, SocketAddr>,
 }
 
 /// A host that impersonates a process.
@@ -32,7 +32,7 @@ struct Spoofer {
     since: Time,
     /// The processes that did not know the victim's address. After a silent address change, they cannot
     /// distinguish the victim from a spoofer that contacts them first.
-    uninformed_observers: BTreeSet<Index>,
+    uninformed_observers: SortedSet<Index>,
 }
 
 impl NoHijack {

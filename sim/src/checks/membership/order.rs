@@ -3,8 +3,7 @@
 //! again or `Forgotten`. No notice is missing or repeated. `Restarted` has a new boot number, `Updated` keeps
 //! the boot number, and the last notice matches the view.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Admission, Command, Member, MemberChange, MemberState, NodeId};
 
 use crate::base::{Index, hash_bytes, mix};
@@ -32,12 +31,12 @@ impl Told {
 /// about each member.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Order {
-    reported: BTreeMap<(Index, NodeId), Told>,
+    reported: SortedMap<(Index, NodeId), Told>,
     /// The members that each observer's application has vetoed. They are reported as Left although they are
     /// alive.
-    vetoed: BTreeSet<(Index, NodeId)>,
+    vetoed: SortedSet<(Index, NodeId)>,
     /// For each observer's id, its latest notice about each member when its last snapshot was taken.
-    saved: BTreeMap<NodeId, Vec<(NodeId, Told)>>,
+    saved: SortedMap<NodeId, Vec<(NodeId, Told)>>,
 }
 
 impl Order {

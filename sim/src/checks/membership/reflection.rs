@@ -1,8 +1,8 @@
 //! CM17: an attacker who spoofs a source address cannot make the members flood that address.
 
 use core::net::SocketAddr;
-use std::collections::BTreeMap;
 
+use bruit_core::sorted::SortedMap;
 use bruit_core::wire::{Kind, describe};
 
 use crate::checks::context::CheckContext;
@@ -16,7 +16,7 @@ use crate::network::Fate;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reflection {
     /// For each spoofed address, the bytes received from it minus the bytes sent to it.
-    allowance: BTreeMap<SocketAddr, u64>,
+    allowance: SortedMap<SocketAddr, u64>,
 }
 
 impl Check<CheckContext<'_>> for Reflection {

@@ -5,9 +5,10 @@
 //! refute the verdict. They reconnect through healing, which takes up to `Bounds::reunion`.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use bruit_core::quorum::QuorumState;
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{MemberChange, NodeId, Notice, Time};
 
 use crate::base::Index;
@@ -25,11 +26,11 @@ const MINUTE: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stability {
     /// The recent returns of each member at each observer, each with whether it was exempt from damping.
-    returns: BTreeMap<(Index, NodeId), VecDeque<(Time, bool)>>,
+    returns: SortedMap<(Index, NodeId), VecDeque<(Time, bool)>>,
     /// For each member, the observers that consider it Down, with the times of their notices.
-    down: BTreeMap<NodeId, BTreeMap<Index, Time>>,
+    down: SortedMap<NodeId, SortedMap<Index, Time>>,
     /// The observers whose last notice reported that they have no quorum.
-    without_quorum: BTreeSet<Index>,
+    without_quorum: SortedSet<Index>,
     /// The time of the next scan of `down`. Scans are periodic, because each visits every pair of members.
     next_poll: Time,
     /// Whether a scan follows the current event. Until all its notices are seen, `down` lags behind the node.

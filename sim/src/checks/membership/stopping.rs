@@ -2,9 +2,9 @@
 //! A2b), or if an operator removed it (rule A7). It notifies its application.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use bruit_core::quorum::Reason;
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Command, Node, NodeId, Notice, Phase, Time};
 
 use crate::base::Index;
@@ -23,9 +23,9 @@ const STOP_WINDOW: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stopping {
     /// The boot number of each process that is running as a member.
-    running: BTreeMap<Index, u64>,
+    running: SortedMap<Index, u64>,
     /// When the last process with this id and boot number stopped, or chose a new boot number.
-    ended: BTreeMap<(NodeId, u64), Time>,
+    ended: SortedMap<(NodeId, u64), Time>,
 }
 
 impl Stopping {

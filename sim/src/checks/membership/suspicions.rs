@@ -1,7 +1,6 @@
 //! Tracks since when each observer has suspected each member.
 
-use std::collections::BTreeMap;
-
+use bruit_core::sorted::SortedMap;
 use bruit_core::{MemberChange, NodeId, Time};
 
 use crate::base::Index;
@@ -9,7 +8,7 @@ use crate::checks::context::change;
 use crate::kernel::Happening;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Suspicions(pub(super) BTreeMap<(Index, NodeId), Time>);
+pub(super) struct Suspicions(pub(super) SortedMap<(Index, NodeId), Time>);
 
 impl Suspicions {
     /// Records a trace event. If the event is a notice that ends a suspicion, returns when that began.

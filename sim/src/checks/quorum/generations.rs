@@ -1,8 +1,7 @@
 //! CQ3: a roster restored from disk has no effect until a majority of its voters is present (rule E17).
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bruit_core::quorum::Roster;
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Command, Generation, NodeId, Time};
 
 use crate::base::Index;
@@ -16,19 +15,19 @@ use crate::kernel::{Check, Happening, Memory, Violation};
 pub(crate) struct Generations {
     /// The cluster whose roster each process follows. A cluster is identified by its origin, a random number
     /// that all its rosters share.
-    followed: BTreeMap<Index, u64>,
+    followed: SortedMap<Index, u64>,
     /// The last time that any process followed each cluster's roster.
-    last_followed: BTreeMap<u64, Time>,
+    last_followed: SortedMap<u64, Time>,
     /// The last time that each member had each cluster's roster. A member that lost its disk is listed under
     /// the origin of `Generation::UNKNOWN`.
-    holders: BTreeMap<(u64, NodeId), Time>,
+    holders: SortedMap<(u64, NodeId), Time>,
     /// The first time that any process had each cluster's roster.
-    first_seen: BTreeMap<u64, Time>,
+    first_seen: SortedMap<u64, Time>,
     /// The processes that received a roster from an operator, or resumed from a snapshot.
-    authorized: BTreeSet<Index>,
+    authorized: SortedSet<Index>,
     /// The processes that may create the first roster: they were given voter names and have had no roster
     /// yet.
-    may_create: BTreeSet<Index>,
+    may_create: SortedSet<Index>,
 }
 
 impl Generations {

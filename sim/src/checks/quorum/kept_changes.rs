@@ -1,9 +1,8 @@
 //! CQ5: a roster change that an administrative request has acknowledged is never lost (rule E2).
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bruit_core::admin::AdminResponse;
 use bruit_core::quorum::RosterVersion;
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Generation, Notice};
 
 use crate::base::Index;
@@ -20,10 +19,10 @@ type RosterId = (Generation, RosterVersion);
 pub(crate) struct KeptChanges {
     /// The latest roster of each process. A crashed process keeps its entry until it shows what it has
     /// stored.
-    held: BTreeMap<Index, RosterId>,
+    held: SortedMap<Index, RosterId>,
     /// The generation in which each version was last adopted. A version that is missing here is new.
-    generations: BTreeMap<RosterVersion, Generation>,
-    acknowledged: BTreeSet<RosterId>,
+    generations: SortedMap<RosterVersion, Generation>,
+    acknowledged: SortedSet<RosterId>,
 }
 
 /// Returns whether a process has no roster, or one that precedes `wanted` in the same cluster.

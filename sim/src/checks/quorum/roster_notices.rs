@@ -1,9 +1,8 @@
 //! CQ4: a member archives the state of a former cluster and reports that. It also reports when its roster stays unverified for a long time (rule
 //! E17).
 
-use std::collections::BTreeMap;
-
 use bruit_core::quorum::RosterVersion;
+use bruit_core::sorted::SortedMap;
 use bruit_core::{ArchiveTag, Generation, Notice, Phase, Time};
 use bruit_test::internal::Archive;
 
@@ -17,7 +16,7 @@ use crate::kernel::{Check, Happening, Violation};
 /// unverified.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RosterNotices {
-    processes: BTreeMap<Index, Reported>,
+    processes: SortedMap<Index, Reported>,
     /// The process that is handling a tick.
     ticked: Option<Index>,
 }
@@ -112,7 +111,7 @@ mod tests {
     /// Returns a node that started from another cluster's disk, so that its roster is unverified.
     fn unverified_node() -> Node {
         let mut boot = Boot::new(NodeId(1), "n1", virtual_addr(1), 9, [9; 32]);
-        let mut disk = super::BTreeMap::from_iter(foreign::disk(NodeId(1), [4; 32]));
+        let mut disk = super::SortedMap::from_iter(foreign::disk(NodeId(1), [4; 32]));
         boot.restore(|slot| disk.remove(&slot));
         let mut node = Node::new(boot, Config::lan("fixture"), Time::ZERO)
             .expect("the boot and the configuration are valid");

@@ -1,9 +1,8 @@
 //! CQ1: each change of the quorum state is reported once (rules E9 and E13). CQ2 checks the state itself.
 
-use std::collections::BTreeMap;
-
 use bruit_core::Notice;
 use bruit_core::quorum::QuorumState;
+use bruit_core::sorted::SortedMap;
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
@@ -13,7 +12,7 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Votes {
     /// The quorum state in each process's latest notice.
-    notified: BTreeMap<Index, QuorumState>,
+    notified: SortedMap<Index, QuorumState>,
 }
 
 impl Check<CheckContext<'_>> for Votes {

@@ -4,9 +4,8 @@
 //! The check searches the simulated disks for the values of keys that were written only once. It therefore
 //! depends neither on the format of the slots, nor on how the core tells tables apart.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bruit_core::registers::{RegisterRequest, RequestId};
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Answer, Command, Notice, Slot};
 
 use super::data_loss::{DataLoss, forks_table};
@@ -25,9 +24,9 @@ struct SoleWrite {
     value: Vec<u8>,
     is_acknowledged: bool,
     /// The processes that had the value on disk when they began their latest snapshot.
-    holders: BTreeSet<Index>,
+    holders: SortedSet<Index>,
     /// The processes that may drop the value.
-    released: BTreeMap<Index, Exemption>,
+    released: SortedMap<Index, Exemption>,
 }
 
 /// Checks that no copy of the registers is erased silently (CR5). The check runs at each snapshot of a table,
@@ -40,11 +39,11 @@ pub(crate) struct KeptCopies {
     has_stopped: bool,
     /// The register command whose answer comes next.
     submitted: Option<Command>,
-    pending: BTreeMap<(Index, RequestId), String>,
-    written_keys: BTreeSet<String>,
+    pending: SortedMap<(Index, RequestId), String>,
+    written_keys: SortedSet<String>,
     /// The hashes of all long values.
-    written_values: BTreeSet<u64>,
-    writes: BTreeMap<String, SoleWrite>,
+    written_values: SortedSet<u64>,
+    writes: SortedMap<String, SoleWrite>,
 }
 
 fn read_slots(node: Index, slots: &[Slot], cx: &CheckContext<'_>) -> Vec<u8> {

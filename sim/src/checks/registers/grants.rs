@@ -1,18 +1,17 @@
 //! The fencing tokens that leaders have issued, which CR1 needs to explain a refusal (rule I9).
 
-use std::collections::BTreeMap;
-
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
 use bruit_core::registers::Fence;
 use bruit_core::shards::ShardChange;
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Node, Notice};
 
 use super::operation::EventNumber;
 
 /// When each token and lock of a lease or a grant was first seen.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Grants(BTreeMap<(u64, u64), EventNumber>);
+pub(super) struct Grants(SortedMap<(u64, u64), EventNumber>);
 
 impl Grants {
     pub(super) fn on_notice(&mut self, notice: &Notice<'_>, event: EventNumber) {

@@ -8,9 +8,9 @@
 //! never reveals its version, so it explains the absence of any value that it may have followed.
 
 use core::ops::Bound::{Excluded, Unbounded};
-use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::registers::{Fence, RegisterError, RegisterOp, RegisterRequest, RegisterResponse};
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Expect, Version};
 
 use super::grants::Grants;
@@ -23,7 +23,7 @@ const START: Version = Version { epoch: 0, number: 0 };
 pub(super) type Anomaly = (usize, String);
 
 /// Returns the value that a request leaves in each of its keys.
-fn final_values(request: &RegisterRequest) -> BTreeMap<&str, Option<&[u8]>> {
+fn final_values(request: &RegisterRequest) -> SortedMap<&str, Option<&[u8]>> {
     request.changes().map(|(key, value, _)| (key, value)).collect()
 }
 
@@ -37,7 +37,7 @@ struct KnownWrite {
 
 #[derive(Debug, Default)]
 struct KeyHistory {
-    writes: BTreeMap<Version, KnownWrite>,
+    writes: SortedMap<Version, KnownWrite>,
     /// The puts and deletes that may have taken effect, but have no result in this history.
     uncertain: Vec<usize>,
     /// Those of them that delete the key.
@@ -57,15 +57,15 @@ pub(super) struct History<'a> {
     /// The requests of the whole run. Those of earlier histories explain the data that this one starts with.
     operations: &'a [Operation],
     /// The committed results of this history, by the index of their request.
-    results: BTreeMap<usize, &'a Completion>,
-    keys: BTreeMap<&'a str, KeyHistory>,
+    results: SortedMap<usize, &'a Completion>,
+    keys: SortedMap<&'a str, KeyHistory>,
     /// The version of each write of this history, by the index of its request.
-    versions: BTreeMap<usize, Version>,
+    versions: SortedMap<usize, Version>,
     /// The latest write under each lock and token.
-    fenced_writes: BTreeMap<(u64, u64), Version>,
+    fenced_writes: SortedMap<(u64, u64), Version>,
     /// When each token and lock was first submitted in a request that may have recorded it. For a token that has
     /// refused a request, its grant counts too.
-    submitted_fences: BTreeMap<(u64, u64), EventNumber>,
+    submitted_fences: SortedMap<(u64, u64), EventNumber>,
     may_evict_fences: bool,
 }
 
@@ -73,7 +73,7 @@ impl<'a> History<'a> {
     /// Checks the history that starts at the event `start`, in a table with room for `fences_max` fences.
     pub(super) fn check(
         operations: &'a [Operation],
-        results: BTreeMap<usize, &'a Completion>,
+        results: SortedMap<usize, &'a Completion>,
         start: EventNumber,
         grants: &Grants,
         fences_max: usize,
@@ -89,7 +89,7 @@ impl<'a> History<'a> {
     }
 
     fn collect_writes(&mut self) -> Result<(), Anomaly> {
-        let mut used_versions = BTreeSet::new();
+        let mut used_versions = SortedSet::new();
 
         for (index, operation) in self.operations.iter().enumerate() {
             for (key, value) in final_values(&operation.request) {
@@ -188,7 +188,7 @@ impl<'a> History<'a> {
     }
 
     fn collect_fences(&mut self, grants: &Grants, fences_max: usize) {
-        let mut locks = BTreeSet::new();
+        let mut locks = SortedSet::new();
 
         for (index, operation) in self.operations.iter().enumerate() {
             let Some(Fence { lock, token, .. }) = operation.request.fence else { continue };
@@ -215,9 +215,9 @@ impl<'a> History<'a> {
 
     /// Places the requests in the order in which they began.
     fn check_order(&self) -> Result<(), Anomaly> {
-        let mut in_flight: BTreeMap<EventNumber, (Version, Option<Fence>)> = BTreeMap::new();
+        let mut in_flight: SortedMap<EventNumber, (Version, Option<Fence>)> = SortedMap::new();
         let mut completed_position = START;
-        let mut accepted_tokens: BTreeMap<u64, u64> = BTreeMap::new();
+        let mut accepted_tokens: SortedMap<u64, u64> = SortedMap::new();
 
         for (index, operation) in self.operations.iter().enumerate() {
             while let Some(first) = in_flight.first_entry().filter(|first| *first.key() < operation.invoked) {
@@ -304,7 +304,7 @@ impl<'a> History<'a> {
         let request = &operation.request;
         let key = request.key.as_str();
 
-        let mut seen: BTreeMap<&str, Option<Version>> = BTreeMap::new();
+        let mut seen: SortedMap<&str, Option<Version>> = SortedMap::new();
         match &completion.result {
             Ok(RegisterResponse::Value(register)) => {
                 seen.insert(key, register.as_ref().map(|register| register.version));
@@ -349,7 +349,7 @@ impl<'a> History<'a> {
     /// Returns the first position from `earliest` on at which all keys have the versions in `seen`.
     fn find_state(
         &self,
-        seen: &BTreeMap<&str, Option<Version>>,
+        seen: &SortedMap<&str, Option<Version>>,
         earliest: Version,
         completed: EventNumber,
     ) -> Result<Version, String> {

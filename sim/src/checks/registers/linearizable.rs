@@ -1,11 +1,9 @@
 //! CR1: the registers are linearizable, fences exclude earlier holders, and a later result settles an unknown
 //! outcome (rules I5 and I8 to I10). This module records the requests, and divides them into histories.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
-
 use bruit_core::limits::FENCES_MAX;
 use bruit_core::registers::{RegisterError, RegisterOp, RegisterRequest, RegisterResponse, RequestId};
+use bruit_core::sorted::{Entry, SortedMap, SortedSet};
 use bruit_core::{Answer, Command, Expect, Node, Notice};
 
 use super::data_loss::{DataLoss, forks_table};
@@ -31,11 +29,11 @@ pub(crate) struct Linearizable {
     /// Whether the next answer is that of a command in the trace.
     has_command: bool,
     /// For each watch, the list that stands for its next snapshot.
-    watches: BTreeMap<(Index, String), usize>,
+    watches: SortedMap<(Index, String), usize>,
     operations: Vec<Operation>,
-    pending: BTreeMap<(Index, RequestId), usize>,
+    pending: SortedMap<(Index, RequestId), usize>,
     /// For each process and boot, the requests with an unknown outcome that no later result has settled.
-    unsettled: BTreeMap<(Index, u64), Vec<usize>>,
+    unsettled: SortedMap<(Index, u64), Vec<usize>>,
     /// The indices of the requests that have a timeout of their own, in ascending order.
     timed: Vec<usize>,
     grants: Grants,
@@ -186,7 +184,7 @@ impl Linearizable {
             latest.map_or(Some(0), |latest| (!latest.has_two_tables).then_some(latest.event))
         };
 
-        let mut histories: BTreeMap<(EventNumber, u64), BTreeMap<usize, &Completion>> = BTreeMap::new();
+        let mut histories: SortedMap<(EventNumber, u64), SortedMap<usize, &Completion>> = SortedMap::new();
         for (index, operation) in operations.iter().enumerate() {
             if let Some(completion) = &operation.completion
                 && is_committed(&completion.result)
@@ -295,7 +293,7 @@ impl Check<CheckContext<'_>> for Linearizable {
         self.check(&self.interruptions, cx)?;
 
         // An exemption has suppressed a violation if the check fails with only the other exemptions.
-        let applied: BTreeSet<Exemption> =
+        let applied: SortedSet<Exemption> =
             self.interruptions.iter().map(|interruption| interruption.exemption).collect();
         applied.into_iter().try_for_each(|exemption| {
             let mut others = self.interruptions.clone();

@@ -11,7 +11,7 @@ pub(super) type RegisterResult = Result<RegisterResponse, RegisterError>;
 pub(super) type EventNumber = u64;
 
 /// Returns whether a result comes from a committed round, and so describes the state of the registers.
-pub(crate) const fn is_committed(result: &RegisterResult) -> bool {
+pub const fn is_committed(result: &RegisterResult) -> bool {
     matches!(
         result,
         Ok(RegisterResponse::Value(_) | RegisterResponse::Written(_) | RegisterResponse::List(_))

@@ -3,9 +3,8 @@
 //!
 //! CR3 misses such a removal, because it does not apply while a disk fails.
 
-use std::collections::BTreeMap;
-
 use bruit_core::registers::RegisterState;
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Command, Generation, NodeId, Notice, Time};
 
 use crate::base::Index;
@@ -20,9 +19,9 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SafeRemovals {
     /// The members whose disks fail, each with the start of the fault.
-    failed_disks: BTreeMap<NodeId, Time>,
+    failed_disks: SortedMap<NodeId, Time>,
     /// The generation and the voters of each process's latest roster.
-    rosters: BTreeMap<Index, (Generation, Vec<NodeId>)>,
+    rosters: SortedMap<Index, (Generation, Vec<NodeId>)>,
     /// Whether the current event is a command that does not wait for evidence.
     is_unchecked: bool,
 }

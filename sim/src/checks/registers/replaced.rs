@@ -4,9 +4,8 @@
 //! Results arrive late, so the check compares versions: the entries that a leader appends in one event follow
 //! all grants of its earlier events.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bruit_core::registers::{Fence, RegisterResponse, RegisterState, RequestId};
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Answer, Command, Notice, Version};
 
 use super::operation::RegisterResult;
@@ -20,8 +19,8 @@ use crate::kernel::{Check, Happening, Violation};
 pub(crate) struct ReplacedHolders {
     /// The fence of the write whose answer comes next.
     submitted: Option<Fence>,
-    pending: BTreeMap<(Index, RequestId), PendingWrite>,
-    leaders: BTreeMap<Index, LeaderState>,
+    pending: SortedMap<(Index, RequestId), PendingWrite>,
+    leaders: SortedMap<Index, LeaderState>,
 }
 
 /// A leader after its latest event.
@@ -31,7 +30,7 @@ struct LeaderState {
     /// The version of its table, if it serves.
     version: Option<Version>,
     /// The latest grant of each lock that is held or has a fence.
-    grants: BTreeMap<u64, Grant>,
+    grants: SortedMap<u64, Grant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -61,7 +60,7 @@ impl LeaderState {
     fn of(index: Index, before: Option<&Self>, cx: &CheckContext<'_>) -> Option<Self> {
         let lease = token(index, cx)?;
         let node = cx.node(index).filter(|node| node.registers().is_in_use())?;
-        let fenced: BTreeSet<u64> = node.registers().fences().map(|fence| fence.lock).collect();
+        let fenced: SortedSet<u64> = node.registers().fences().map(|fence| fence.lock).collect();
 
         // The grant of a free lock counts as long as the lock keeps its fence.
         let mut grants = before.map(|before| before.grants.clone()).unwrap_or_default();

@@ -1,7 +1,6 @@
 //! CR4: the registers send and store nothing before their first use, or while they are idle (rule I11).
 
-use std::collections::BTreeSet;
-
+use bruit_core::sorted::SortedSet;
 use bruit_core::{Answer, Command, ElectionMode, Notice, Slot, Time};
 
 use super::progress::steady_for_registers;
@@ -21,9 +20,9 @@ pub(crate) struct RegisterSilence {
     /// The latest request, result, raised fence or change of the leader. `None` until the first request.
     last_work: Option<Time>,
     /// The watched prefixes of each process. A watch asks the leader even while nothing changes.
-    watches: BTreeSet<(Index, String)>,
+    watches: SortedSet<(Index, String)>,
     /// The tokens that have been the highest fence of a copy.
-    highest_fences: BTreeSet<u64>,
+    highest_fences: SortedSet<u64>,
 }
 
 impl RegisterSilence {

@@ -1,8 +1,8 @@
 //! CF4: if two members cannot communicate because they share no key, one of them reports it (rule F3).
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::wire::KeyIds;
 use bruit_core::{Command, NodeId, Notice, Time};
 
@@ -15,11 +15,11 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyMismatch {
     /// The reported key mismatches, by observer and peer.
-    reported: BTreeSet<(Index, NodeId)>,
+    reported: SortedSet<(Index, NodeId)>,
     /// The processes that have reported a silent seed.
-    silent_seed_reporters: BTreeSet<Index>,
+    silent_seed_reporters: SortedSet<Index>,
     /// When each process received its current keys.
-    keys_changed_at: BTreeMap<Index, Time>,
+    keys_changed_at: SortedMap<Index, Time>,
 }
 
 impl KeyMismatch {

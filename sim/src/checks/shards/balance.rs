@@ -2,9 +2,9 @@
 //! moves as few shards as possible (rules H3 to H8).
 
 use core::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::shards::{ShardChange, ShardSet, ShardsState, View};
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Command, NodeId, Notice, Placement, Time};
 
 use crate::base::Index;
@@ -59,10 +59,10 @@ fn shares(views: &[(Index, View<'_>)], cx: &CheckContext<'_>) -> Vec<Share> {
 
 /// Returns the number of shards that each member should own (rule H7). Ties are broken by the members'
 /// placement order for the set's name.
-fn quotas(set: &ShardSet, shares: &[Share]) -> BTreeMap<NodeId, usize> {
+fn quotas(set: &ShardSet, shares: &[Share]) -> SortedMap<NodeId, usize> {
     let count = usize::from(set.count);
     let total = shares.iter().map(|share| share.weight).sum::<usize>().max(1);
-    let exact: BTreeMap<_, _> = shares.iter().map(|share| (share.id, count * share.weight)).collect();
+    let exact: SortedMap<_, _> = shares.iter().map(|share| (share.id, count * share.weight)).collect();
     let spare = count - exact.values().map(|exact| exact / total).sum::<usize>();
 
     let placement = Placement::new(shares.iter().map(|share| (share.id, "", (share.weight > 0).into())));
@@ -76,7 +76,7 @@ fn quotas(set: &ShardSet, shares: &[Share]) -> BTreeMap<NodeId, usize> {
 fn wrong_route(views: &[(Index, View<'_>)], cx: &CheckContext<'_>) -> Option<(Index, String)> {
     let owned =
         views.iter().flat_map(|(index, view)| view.owned().map(|(shard, _)| (shard, cx.world.id(*index))));
-    let owners: BTreeMap<_, _> = owned.collect();
+    let owners: SortedMap<_, _> = owned.collect();
 
     views.iter().find_map(|(index, view)| {
         let ShardSet { name, count, .. } = view.options();
@@ -116,11 +116,11 @@ fn backoff_leases(failures: u8) -> u32 {
 /// Checks that shards end up owned and balanced (CH4). The check runs at the end.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Balance {
-    sets: BTreeSet<String>,
+    sets: SortedSet<String>,
     /// When a member last opened a set or changed its weight.
     changed_at: Time,
     /// The start time and failure count of each backoff, by process and shard set.
-    backoffs: BTreeMap<(Index, String), (Time, u8)>,
+    backoffs: SortedMap<(Index, String), (Time, u8)>,
     /// The deadline for the shard moves that follow the end of a backoff.
     rebalanced_by: Time,
 }
@@ -185,7 +185,7 @@ impl Check<CheckContext<'_>> for Balance {
 /// Checks that no more shards move than necessary (CH5). The check runs whenever a process gains a shard
 /// after a weight has changed in a balanced set.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct FewMoves(BTreeMap<String, Moves>);
+pub(crate) struct FewMoves(SortedMap<String, Moves>);
 
 #[derive(Clone, Copy, Debug)]
 struct Moves {

@@ -2,9 +2,9 @@
 //! stop (rules H1 and H2).
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use bruit_core::shards::ShardChange;
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Command, Generation, Notice, Time};
 
 use crate::base::{Index, MILLION};
@@ -28,7 +28,7 @@ fn change(event: &Happening<'_>, cx: &CheckContext<'_>) -> Option<(Index, ShardK
 /// Checks that a shard has one owner at a time (CH1). The check runs whenever a process gains a shard. A
 /// paused process keeps its shards until they expire on its own clock.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct OneOwner(BTreeMap<ShardKey, (Index, u64)>);
+pub(crate) struct OneOwner(SortedMap<ShardKey, (Index, u64)>);
 
 impl Check<CheckContext<'_>> for OneOwner {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
@@ -80,11 +80,11 @@ impl Check<CheckContext<'_>> for ShardTokens {
 pub(crate) struct TimeToFinish {
     /// The latest owner of each shard, with its token. The key has the generation in which the shard was
     /// gained.
-    owners: BTreeMap<ShardKey, (Index, u64)>,
+    owners: SortedMap<ShardKey, (Index, u64)>,
     /// The shards that were lost without a release.
-    stopping: BTreeMap<ShardKey, FormerOwner>,
+    stopping: SortedMap<ShardKey, FormerOwner>,
     /// The last time that each process resumed or had a late tick. Both can delay its notice of a lost shard.
-    delayed: BTreeMap<Index, Time>,
+    delayed: SortedMap<Index, Time>,
 }
 
 #[derive(Clone, Copy, Debug)]

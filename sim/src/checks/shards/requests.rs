@@ -2,9 +2,8 @@
 //!
 //! A request is identified by the serial number of its generated payload.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bruit_core::requests::{RequestFailure, RequestId, RequestReply};
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Answer, Command, Notice};
 
 use crate::base::Index;
@@ -28,7 +27,7 @@ fn exemption(cx: &CheckContext<'_>) -> Option<Exemption> {
 
 /// Checks that no request is taken twice (CH6).
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TakenOnce(BTreeMap<u64, Index>);
+pub(crate) struct TakenOnce(SortedMap<u64, Index>);
 
 impl Check<CheckContext<'_>> for TakenOnce {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
@@ -71,9 +70,9 @@ impl Check<CheckContext<'_>> for TakenByOwner {
 pub(crate) struct TrueResults {
     /// The payload of the command whose answer comes next.
     submitted: Option<Vec<u8>>,
-    pending: BTreeMap<RequestId, Vec<u8>>,
-    taken: BTreeSet<u64>,
-    unhandled: BTreeSet<u64>,
+    pending: SortedMap<RequestId, Vec<u8>>,
+    taken: SortedSet<u64>,
+    unhandled: SortedSet<u64>,
 }
 
 impl TrueResults {

@@ -1,8 +1,7 @@
 //! CS3: no datagram arrives sooner than its link allows, and no datagram crosses a partition.
 
-use std::collections::BTreeMap;
-
 use bruit_core::Time;
+use bruit_core::sorted::SortedMap;
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
@@ -20,7 +19,7 @@ use crate::network::Fate;
 pub(crate) struct Causality {
     network_changed: Option<Time>,
     /// The time at which each process got its address.
-    address_assigned_at: BTreeMap<Index, Time>,
+    address_assigned_at: SortedMap<Index, Time>,
 }
 
 impl Check<CheckContext<'_>> for Causality {

@@ -1,6 +1,6 @@
 //! CS2: every datagram is accounted for, both in total and per sender.
 
-use std::collections::BTreeMap;
+use bruit_core::sorted::SortedMap;
 
 use crate::base::Index;
 use crate::checks::context::CheckContext;
@@ -15,7 +15,7 @@ use crate::network::Fate;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Conservation {
     /// The number of copies in flight from each sender.
-    in_flight: BTreeMap<Index, u64>,
+    in_flight: SortedMap<Index, u64>,
     /// Whether the check has observed the run from before its first datagram. Otherwise only the network's
     /// counters are checked.
     observed_from_start: Option<bool>,

@@ -1,8 +1,7 @@
 //! CS11: every process has a bounded send rate. Without this check, a message loop between two nodes would
 //! keep a run from finishing, and its seed would never be reported.
 
-use std::collections::BTreeMap;
-
+use bruit_core::sorted::SortedMap;
 use bruit_core::wire::describe;
 
 use crate::base::Index;
@@ -18,7 +17,7 @@ const DATAGRAMS_MAX: u32 = 100_000;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SendRate {
     second: u64,
-    sent: BTreeMap<Index, u32>,
+    sent: SortedMap<Index, u32>,
 }
 
 impl Check<CheckContext<'_>> for SendRate {
@@ -27,7 +26,7 @@ impl Check<CheckContext<'_>> for SendRate {
         let second = cx.at.as_millis() / 1_000;
         if self.second != second {
             self.second = second;
-            self.sent = BTreeMap::new();
+            self.sent = SortedMap::new();
         }
 
         cx.count_evaluation();

@@ -1,8 +1,7 @@
 //! CS5: a crashed or paused process does nothing, and no boot receives the timers or write confirmations of
 //! an earlier boot.
 
-use std::collections::BTreeMap;
-
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Node, NodeId, Slot, Time};
 
 use crate::base::Index;
@@ -17,11 +16,11 @@ use crate::process::Status;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Silence {
     /// The time at which each process was last resumed.
-    resumed: BTreeMap<Index, Time>,
+    resumed: SortedMap<Index, Time>,
     /// The writes of each process's current boot that are not durable yet.
-    pending_writes: BTreeMap<Index, Vec<(Slot, u64)>>,
+    pending_writes: SortedMap<Index, Vec<(Slot, u64)>>,
     /// The writes that were pending at the latest snapshot of each id.
-    saved: BTreeMap<NodeId, Vec<(Slot, u64)>>,
+    saved: SortedMap<NodeId, Vec<(Slot, u64)>>,
 }
 
 impl Silence {

@@ -2,8 +2,8 @@
 //! D12 and D15).
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Command, Node, NodeId, Notice, Time, Version, Write};
 
 use crate::base::Index;
@@ -22,12 +22,12 @@ const MAP_WAIT_PERIODS: u32 = 10;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Arrivals {
     disturbed_at: Time,
-    cuts: BTreeSet<PartitionId>,
-    joiners: BTreeMap<Index, Joiner>,
+    cuts: SortedSet<PartitionId>,
+    joiners: SortedMap<Index, Joiner>,
     /// The version of each leaving member's map.
-    leavers: BTreeMap<Index, Version>,
+    leavers: SortedMap<Index, Version>,
     /// The keys that each process's unanswered KV write deletes, or gives a TTL.
-    removals: BTreeMap<Index, Vec<String>>,
+    removals: SortedMap<Index, Vec<String>>,
 }
 
 /// What all members had when a new one started.

@@ -1,8 +1,7 @@
 //! CK1: all replicas of a member map at one version are equal. After the bound, connected members have the
 //! same values for each other's maps (rules D1 to D5).
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{NodeId, Notice, Version};
 
 use crate::base::Index;
@@ -15,10 +14,10 @@ use crate::kernel::{Check, Happening, Memory, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Copies {
     /// The fingerprint of each version of each map, and the first process that had that version.
-    known: BTreeMap<(NodeId, Version), (u64, Index)>,
+    known: SortedMap<(NodeId, Version), (u64, Index)>,
     /// The owners that resumed from a snapshot, with the snapshot's epoch. Such an owner reuses versions of
     /// that epoch until it detects the conflict and starts a new epoch (rule D7).
-    resumed_epochs: BTreeSet<(NodeId, u64)>,
+    resumed_epochs: SortedSet<(NodeId, u64)>,
 }
 
 /// Returns the values in a reader's replica of one member map.

@@ -1,7 +1,6 @@
 //! CK9: the current map of a member was published by the process that the view shows (rule D17).
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{NodeId, Notice};
 
 use crate::base::Index;
@@ -13,7 +12,7 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CurrentMaps {
     /// The boot numbers of the processes that have used each epoch of each member.
-    boots: BTreeMap<(NodeId, u64), BTreeSet<u64>>,
+    boots: SortedMap<(NodeId, u64), SortedSet<u64>>,
 }
 
 impl CurrentMaps {

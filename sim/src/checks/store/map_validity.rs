@@ -1,8 +1,7 @@
 //! CK2: a member map contains only values that its owner wrote under that key, and a deleted or overwritten
 //! value never reappears (rules D1, D4 and D8).
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::store::{Change, Cursor};
 use bruit_core::{Answer, Command, NodeId, Notice, Version, Write};
 
@@ -15,12 +14,12 @@ use crate::kernel::{Check, Happening, Violation};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MapValidity {
     /// The writes of the command that each process is handling.
-    pending_writes: BTreeMap<Index, Vec<Write>>,
+    pending_writes: SortedMap<Index, Vec<Write>>,
     /// The hashes of all values that were written, by writer and key.
-    written: BTreeSet<(NodeId, String, u64)>,
+    written: SortedSet<(NodeId, String, u64)>,
     /// The keys that were written or deleted, by writer and epoch.
-    changed: BTreeSet<(NodeId, u64, String)>,
-    readers: BTreeMap<Index, Reader>,
+    changed: SortedSet<(NodeId, u64, String)>,
+    readers: SortedMap<Index, Reader>,
 }
 
 /// The values that one process has exposed since it started.
@@ -28,7 +27,7 @@ pub(crate) struct MapValidity {
 struct Reader {
     cursor: Cursor,
     /// The version of each owner's map at which a key was last seen to change.
-    seen: BTreeMap<NodeId, BTreeMap<String, Version>>,
+    seen: SortedMap<NodeId, SortedMap<String, Version>>,
 }
 
 impl MapValidity {
@@ -43,7 +42,7 @@ impl MapValidity {
                 .map(|record| (node_state.id(), record.key.clone().into_owned(), hash_bytes(&record.bytes))),
         );
 
-        let new = || Reader { cursor: store.cursor(), seen: BTreeMap::new() };
+        let new = || Reader { cursor: store.cursor(), seen: SortedMap::new() };
         let reader = self.readers.entry(node).or_insert_with(new);
         // If the cursor is no longer valid, every current value counts as a change.
         let changes = store.changes("", reader.cursor).unwrap_or_else(|_| {

@@ -5,10 +5,10 @@ mod broadcast;
 use core::net::SocketAddr;
 use core::time::Duration;
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::ArchiveTag;
 use bruit_core::quorum::{Roster, RosterChange, Seat};
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::wire::{Alive, Message, Record};
 use bruit_core::{
     Answer, Boot, Command, Config, ElectionMode, Event, Incarnation, Member, MemberChange, MemberState,
@@ -32,24 +32,24 @@ pub(crate) use broadcast::{FIRST, mark, message};
 struct FakeCluster {
     now: Time,
     nodes: Vec<Option<Node>>,
-    blocked_links: BTreeSet<(usize, usize)>,
+    blocked_links: SortedSet<(usize, usize)>,
     /// Whether the blocked links flap.
     is_flapping: bool,
-    views: BTreeMap<(usize, NodeId), MemberState>,
+    views: SortedMap<(usize, NodeId), MemberState>,
     /// The number of restarts and updates that each observer has reported for each member.
-    versions: BTreeMap<(usize, NodeId), (u64, u8)>,
-    roots: BTreeMap<usize, u64>,
-    cached: BTreeSet<(usize, MessageId)>,
-    marks: BTreeMap<usize, Vec<Mark>>,
-    held_back: BTreeMap<usize, usize>,
-    archives: BTreeMap<Index, Vec<Archive>>,
-    disks: BTreeMap<Index, BTreeMap<Slot, Vec<u8>>>,
+    versions: SortedMap<(usize, NodeId), (u64, u8)>,
+    roots: SortedMap<usize, u64>,
+    cached: SortedSet<(usize, MessageId)>,
+    marks: SortedMap<usize, Vec<Mark>>,
+    held_back: SortedMap<usize, usize>,
+    archives: SortedMap<Index, Vec<Archive>>,
+    disks: SortedMap<Index, SortedMap<Slot, Vec<u8>>>,
     delay_min: Duration,
     traffic: Option<Traffic>,
-    paused: BTreeSet<usize>,
-    stopped: BTreeSet<usize>,
+    paused: SortedSet<usize>,
+    stopped: SortedSet<usize>,
     /// The processes that are not at the address in their record.
-    silently_moved: BTreeSet<usize>,
+    silently_moved: SortedSet<usize>,
     loss_ppm: u32,
     bad_link: Option<NodeId>,
     on_probation: Option<NodeId>,

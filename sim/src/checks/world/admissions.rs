@@ -1,8 +1,7 @@
 //! Tracks the admission decisions of each process's application.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bruit_core::NodeId;
+use bruit_core::sorted::{SortedMap, SortedSet};
 
 use crate::base::Index;
 
@@ -10,19 +9,19 @@ use crate::base::Index;
 #[derive(Clone, Debug, Default)]
 struct Decisions {
     /// The members that the application has vetoed.
-    vetoed: BTreeSet<NodeId>,
+    vetoed: SortedSet<NodeId>,
     /// The members that were vetoed or awaited admission at any time since the process started. The node may
     /// have discarded their broadcasts.
-    hidden: BTreeSet<NodeId>,
+    hidden: SortedSet<NodeId>,
 }
 
 /// The admission decisions of all processes. A process that resumes from a snapshot has the decisions in that
 /// snapshot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Admissions {
-    current: BTreeMap<Index, Decisions>,
+    current: SortedMap<Index, Decisions>,
     /// The decisions in the latest snapshot of each id.
-    saved: BTreeMap<NodeId, Decisions>,
+    saved: SortedMap<NodeId, Decisions>,
     /// The decisions before the command that a node is handling, if that command is a decision.
     before_command: Option<Decisions>,
 }

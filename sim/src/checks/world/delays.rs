@@ -1,8 +1,8 @@
 //! The round trips and disk delays of a run over time.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Slot, Time};
 
 use crate::base::Index;
@@ -27,13 +27,13 @@ impl Delays {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DelayHistory {
-    disks: BTreeMap<Index, Duration>,
+    disks: SortedMap<Index, Duration>,
     /// The processes with an incomplete write of the registers, each with the delay of its disk at the start.
-    register_writes: BTreeMap<Index, Duration>,
+    register_writes: SortedMap<Index, Duration>,
     /// The incomplete writes of all slots, each with its start.
-    writes: BTreeMap<(Index, Slot), Time>,
+    writes: SortedMap<(Index, Slot), Time>,
     /// For each disk, the start of its latest series of writes without a gap, and its latest completion.
-    busy: BTreeMap<Index, (Time, Time)>,
+    busy: SortedMap<Index, (Time, Time)>,
     current: Delays,
     /// The earlier delays, each with the completion time of the last datagram or write that it affected.
     past: Vec<(Delays, Time)>,

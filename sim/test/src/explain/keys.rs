@@ -1,9 +1,8 @@
 //! Tracks which KV writes each member has received.
 
-use std::collections::BTreeMap;
-
 use bruit_core::Node;
 use bruit_core::kv::{Change, Cursor};
+use bruit_core::sorted::SortedMap;
 
 use super::Input;
 use crate::base::Index;
@@ -41,7 +40,7 @@ impl KeyChange {
 
 /// A cursor into each member's KV changes. The explanation already describes the changes before the cursor.
 #[derive(Debug, Default)]
-pub(crate) struct Keys(BTreeMap<Index, Cursor>);
+pub(crate) struct Keys(SortedMap<Index, Cursor>);
 
 impl Keys {
     /// Describes the [`changes`](Self::changes) of a member, and the datagram that caused them.

@@ -1,8 +1,7 @@
 //! Tracks lock requests. A node issues no notice about a request until a leader has responded.
 
-use std::collections::BTreeMap;
-
 use bruit_core::locks::LockState;
+use bruit_core::sorted::SortedMap;
 
 use crate::base::Index;
 use crate::kernel::Cluster;
@@ -10,7 +9,7 @@ use crate::process::Process;
 
 /// The locks that each member held or waited for at its latest poll.
 #[derive(Debug, Default)]
-pub(super) struct Locks(BTreeMap<Index, Vec<String>>);
+pub(super) struct Locks(SortedMap<Index, Vec<String>>);
 
 impl Locks {
     /// Returns one sentence for each lock that a member has requested since the last call.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Node, NodeId, Version};
 
 use super::Input;
@@ -21,9 +22,9 @@ type Values = BTreeMap<String, Vec<u8>>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Maps {
     /// The version of each replica, by reader and owner.
-    versions: BTreeMap<(Index, Index), Version>,
+    versions: SortedMap<(Index, Index), Version>,
     /// The content of each member's own map.
-    written: BTreeMap<Index, Values>,
+    written: SortedMap<Index, Values>,
 }
 
 fn values(reader: &Node, owner: NodeId) -> Values {

@@ -1,8 +1,8 @@
 //! Explains which processes have missed which broadcasts.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
+use bruit_core::sorted::SortedMap;
 use bruit_core::{MessageId, Time};
 
 use super::silence::SilenceCauses;
@@ -23,15 +23,15 @@ struct Message {
     at: Time,
     text: String,
     /// The time at which each process delivered the message.
-    delivered_at: BTreeMap<Index, Time>,
+    delivered_at: SortedMap<Index, Time>,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Messages(BTreeMap<MessageId, Message>);
+pub(super) struct Messages(SortedMap<MessageId, Message>);
 
 impl Messages {
     pub(super) fn delivered(&mut self, now: Time, node: Index, id: MessageId, payload: &[u8]) {
-        let new = || Message { at: now, text: describe_payload("", payload), delivered_at: BTreeMap::new() };
+        let new = || Message { at: now, text: describe_payload("", payload), delivered_at: SortedMap::new() };
         self.0.entry(id).or_insert_with(new).delivered_at.insert(node, now);
     }
 

@@ -1,8 +1,7 @@
 //! Pairs register requests with their results.
 
-use std::collections::BTreeMap;
-
 use bruit_core::registers::{RegisterRequest, RequestId};
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Answer, Command, Notice, Time};
 
 use crate::base::Index;
@@ -35,7 +34,7 @@ impl RegisterCall {
 /// The register requests that are in flight.
 #[derive(Debug, Default)]
 pub(crate) struct RegisterCalls {
-    pending: BTreeMap<(Index, RequestId), RegisterCall>,
+    pending: SortedMap<(Index, RequestId), RegisterCall>,
     /// The request whose answer is the next one.
     submitted: Option<RegisterRequest>,
 }

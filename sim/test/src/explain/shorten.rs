@@ -2,7 +2,8 @@
 //! first.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+
+use bruit_core::sorted::{SortedMap, SortedSet};
 
 use crate::base::Index;
 use crate::timeline::Line;
@@ -69,13 +70,13 @@ fn is_local_write(line: &Line) -> bool {
 }
 
 /// Returns the positions of all lines, except that a member's routine keeps only its last occurrence.
-fn without_routine(lines: &[Line]) -> BTreeSet<usize> {
-    let mut repetitions: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+fn without_routine(lines: &[Line]) -> SortedSet<usize> {
+    let mut repetitions: SortedMap<_, Vec<usize>> = SortedMap::new();
     for (at, line) in lines.iter().enumerate() {
         repetitions.entry((line.node, pattern(line))).or_default().push(at);
     }
 
-    let mut notable = BTreeSet::new();
+    let mut notable = SortedSet::new();
     for ((_, pattern), positions) in repetitions {
         let is_routine = pattern.is_some() && positions.len() > REPETITIONS_MAX;
         notable.extend(positions.iter().rev().take(if is_routine { 1 } else { usize::MAX }));
@@ -84,8 +85,8 @@ fn without_routine(lines: &[Line]) -> BTreeSet<usize> {
 }
 
 /// Selects each operation with what follows at once, and each lost lease.
-fn operations_and_effects(lines: &[Line], notable: &BTreeSet<usize>) -> BTreeSet<usize> {
-    let mut kept = BTreeSet::new();
+fn operations_and_effects(lines: &[Line], notable: &SortedSet<usize>) -> SortedSet<usize> {
+    let mut kept = SortedSet::new();
     for (at, line) in lines.iter().enumerate() {
         if !line.is_fault() && !line.is_repair() && !matches!(line.kind, "request" | "command" | "lease") {
             continue;
@@ -108,14 +109,14 @@ fn identifiers(text: &str) -> impl Iterator<Item = &str> {
 
 /// Selects the latest notes that share an identifier with the message of the failure.
 fn mentioned_notes(lines: &[Line], message: &str) -> Vec<usize> {
-    let mentioned: BTreeSet<&str> = identifiers(message).collect();
+    let mentioned: SortedSet<&str> = identifiers(message).collect();
     let is_mentioned =
         |line: &Line| line.kind == "note" && identifiers(&line.text).any(|word| mentioned.contains(word));
     (0..lines.len()).rev().filter(|at| is_mentioned(&lines[*at])).take(MENTIONED_MAX).collect()
 }
 
 /// Selects the latest events of the kinds that can cause a much later failure.
-fn distant_causes(lines: &[Line], notable: &BTreeSet<usize>) -> Vec<usize> {
+fn distant_causes(lines: &[Line], notable: &SortedSet<usize>) -> Vec<usize> {
     fn starts_with_any(line: &Line, prefixes: &[&str]) -> bool {
         prefixes.iter().any(|prefix| line.text.starts_with(prefix))
     }

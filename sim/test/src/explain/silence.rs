@@ -1,9 +1,8 @@
 //! Explains why a process receives nothing from a peer: the peer has crashed or is paused, or datagrams are
 //! lost.
 
-use std::collections::BTreeMap;
-
 use bruit_core::Time;
+use bruit_core::sorted::SortedMap;
 
 use crate::base::Index;
 use crate::kernel::{Cluster, Happening};
@@ -26,12 +25,12 @@ struct Lost {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct SilenceCauses {
-    stopped: BTreeMap<Index, Stopped>,
+    stopped: SortedMap<Index, Stopped>,
     /// The latest start of each process.
-    started: BTreeMap<Index, Time>,
-    lost: BTreeMap<(Index, Index), Lost>,
+    started: SortedMap<Index, Time>,
+    lost: SortedMap<(Index, Index), Lost>,
     /// The send time of the latest delivered datagram on each link.
-    last_received: BTreeMap<(Index, Index), Time>,
+    last_received: SortedMap<(Index, Index), Time>,
 }
 
 impl SilenceCauses {

@@ -1,7 +1,6 @@
 //! Tracks each member's view of the other members, and the cause of each change.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Incarnation, Member, MemberChange, MemberState, NodeId, Time, wire};
 
 use super::Input;
@@ -30,9 +29,9 @@ impl Hiding {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Views {
     /// The latest state and incarnation.
-    states: BTreeMap<(Index, Index), (MemberState, Incarnation)>,
+    states: SortedMap<(Index, Index), (MemberState, Incarnation)>,
     /// The members that are live but hidden, and since when.
-    hidden: BTreeMap<(Index, Index), (Hiding, Time)>,
+    hidden: SortedMap<(Index, Index), (Hiding, Time)>,
 }
 
 impl Views {
@@ -128,8 +127,8 @@ impl Views {
     }
 
     /// Describes the final views that involve these members. Omits a view in which all members are alive.
-    pub(super) fn describe(&self, concerned: &BTreeSet<Index>) -> Vec<(Index, String)> {
-        let mut views: BTreeMap<Index, Vec<(Index, MemberState)>> = BTreeMap::new();
+    pub(super) fn describe(&self, concerned: &SortedSet<Index>) -> Vec<(Index, String)> {
+        let mut views: SortedMap<Index, Vec<(Index, MemberState)>> = SortedMap::new();
         for ((observer, subject), (state, _)) in &self.states {
             let is_concerned = concerned.contains(observer) || concerned.contains(subject);
             if is_concerned || concerned.is_empty() {

@@ -15,7 +15,8 @@
 //! If the test may lose a member, the first crash of at least six leases is permanent.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+
+use bruit_core::sorted::SortedMap;
 
 use super::app::{self, FAULTS_NEEDING_THREE_NODES};
 use super::basic::{PlanBuilder, WARM_UP};
@@ -39,7 +40,7 @@ const OUTAGES: [Kind; 3] = [Kind::Isolation, Kind::Pauses, Kind::Crashes];
 const LINK_FAULTS: [Kind; 5] = [Kind::Loss, Kind::Bursts, Kind::Duplicates, Kind::Reordering, Kind::Damage];
 
 /// The bytes that decide the random numbers of each client request, by the request's number.
-pub(crate) type Scripts = BTreeMap<u64, Vec<u8>>;
+pub(crate) type Scripts = SortedMap<u64, Vec<u8>>;
 
 struct Decoder<'a> {
     rest: &'a [u8],

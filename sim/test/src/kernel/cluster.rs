@@ -1,11 +1,15 @@
 //! The state that checks and predicates can inspect: all processes, their status and their connectivity.
 
+use core::any::Any;
 use core::cell::Cell;
+use core::marker::PhantomData;
 use core::net::SocketAddr;
+use core::ops::{Deref, DerefMut};
 use core::time::Duration;
-use std::collections::BTreeSet;
 
+use bruit_core::sorted::SortedSet;
 use bruit_core::{Config, MemberState, Node, NodeId, Phase, Time};
+use ref_cast::RefCast;
 
 use super::shared_state::SharedState;
 use crate::base::Index;
@@ -14,21 +18,27 @@ use crate::process::host::Host;
 use crate::process::{Note, Process, Status};
 
 /// A process and its host. The process is missing while it is crashed.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 #[doc(hidden)]
-pub struct ProcessEntry<P> {
-    pub(crate) process: Option<P>,
+pub struct ProcessEntry {
+    pub(crate) process: Option<Box<dyn Process>>,
     pub host: Host,
 }
 
 /// All processes of a run, and the network between them.
-#[derive(Clone, Debug)]
+#[derive(Debug, RefCast)]
+#[repr(transparent)]
 pub struct Cluster<P> {
-    #[doc(hidden)]
+    pub(super) fields: ClusterFields,
+    process_type: PhantomData<fn() -> P>,
+}
+
+/// The contents of a [`Cluster`], which do not depend on the type of its processes.
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct ClusterFields {
     pub now: Time,
-    #[doc(hidden)]
-    pub entries: Vec<ProcessEntry<P>>,
-    #[doc(hidden)]
+    pub entries: Vec<ProcessEntry>,
     pub network: Network,
     pub(crate) addresses: AddressBook,
     pub(crate) datagrams: Datagrams,
@@ -39,22 +49,64 @@ pub struct Cluster<P> {
     /// Whether two processes ever had the same id.
     pub(crate) has_duplicates: bool,
     /// The processes that have ended permanently, or are about to.
-    #[doc(hidden)]
-    pub departed: BTreeSet<Index>,
+    pub departed: SortedSet<Index>,
     /// The process that failed the last evaluation of [`Cluster::all_know_all`]. It is tested first, because
     /// it will probably fail again.
     pub(crate) last_unconverged: Cell<Index>,
     pub(crate) state: Option<SharedState>,
 }
 
+#[doc(hidden)]
+impl<P> Deref for Cluster<P> {
+    type Target = ClusterFields;
+
+    #[inline(always)]
+    fn deref(&self) -> &ClusterFields {
+        &self.fields
+    }
+}
+
+#[doc(hidden)]
+impl<P> DerefMut for Cluster<P> {
+    #[inline(always)]
+    fn deref_mut(&mut self) -> &mut ClusterFields {
+        &mut self.fields
+    }
+}
+
+impl<P: Process + Clone> Clone for Cluster<P> {
+    fn clone(&self) -> Self {
+        self.fork(&clone_process::<P>)
+    }
+}
+
+/// Returns a process with the type that its simulation has created.
+pub(crate) fn downcast<P: Process>(process: &dyn Process) -> &P {
+    (process as &dyn Any).downcast_ref().expect("all processes of a run have one type")
+}
+
+pub(super) fn clone_process<P: Process + Clone>(process: &dyn Process) -> Box<dyn Process> {
+    Box::new(downcast::<P>(process).clone())
+}
+
 impl<P> Cluster<P> {
+    /// Returns the same cluster, for code that knows the type of its processes.
+    pub(crate) fn typed<Q>(&self) -> &Cluster<Q> {
+        Cluster::ref_cast(&self.fields)
+    }
+
+    /// Returns a process of any type, or `None` while it is crashed.
+    pub(crate) fn any_process(&self, index: Index) -> Option<&dyn Process> {
+        self.entries[index.get()].process.as_deref()
+    }
+
     /// Copies the cluster, and converts each process.
-    pub(super) fn fork<Q>(&self, convert: impl Fn(&P) -> Q) -> Cluster<Q> {
-        let entry = |entry: &ProcessEntry<P>| ProcessEntry {
-            process: entry.process.as_ref().map(&convert),
+    pub(super) fn fork(&self, convert: &dyn Fn(&dyn Process) -> Box<dyn Process>) -> Self {
+        let entry = |entry: &ProcessEntry| ProcessEntry {
+            process: entry.process.as_deref().map(convert),
             host: entry.host.clone(),
         };
-        Cluster {
+        let fields = ClusterFields {
             now: self.now,
             entries: self.entries.iter().map(entry).collect(),
             network: self.network.clone(),
@@ -66,13 +118,14 @@ impl<P> Cluster<P> {
             departed: self.departed.clone(),
             last_unconverged: self.last_unconverged.clone(),
             state: self.state.clone(),
-        }
+        };
+        Self { fields, process_type: PhantomData }
     }
 }
 
 impl<P: Process> Cluster<P> {
     pub(crate) fn new(seed: u64) -> Self {
-        Self {
+        let fields = ClusterFields {
             now: Time::ZERO,
             entries: Vec::new(),
             network: Network::new(seed),
@@ -81,16 +134,17 @@ impl<P: Process> Cluster<P> {
             changes: 0,
             notes: Vec::new(),
             has_duplicates: false,
-            departed: BTreeSet::new(),
+            departed: SortedSet::new(),
             last_unconverged: Cell::new(Index(0)),
             state: None,
-        }
+        };
+        Self { fields, process_type: PhantomData }
     }
 
     /// Returns the global simulation time.
     #[must_use]
     pub const fn now(&self) -> Time {
-        self.now
+        self.fields.now
     }
 
     /// Returns the notes that applications have written to the timeline, including those of crashed
@@ -113,13 +167,13 @@ impl<P: Process> Cluster<P> {
     /// Returns the number of processes that were ever spawned, including crashed ones.
     #[must_use]
     pub const fn len(&self) -> usize {
-        self.entries.len()
+        self.fields.entries.len()
     }
 
     /// Returns whether no process was ever spawned.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.fields.entries.is_empty()
     }
 
     /// Returns the indices of all processes, regardless of status.
@@ -146,13 +200,13 @@ impl<P: Process> Cluster<P> {
     /// Returns a process, or `None` while it is crashed.
     #[must_use]
     pub fn process(&self, index: Index) -> Option<&P> {
-        self.entries[index.get()].process.as_ref()
+        self.any_process(index).map(downcast)
     }
 
     /// Returns the node of a process, or `None` if the process is crashed or has no node.
     #[must_use]
     pub fn node(&self, index: Index) -> Option<&Node> {
-        self.process(index).and_then(P::node)
+        self.any_process(index)?.node()
     }
 
     /// Returns the nodes of the running and paused processes.
@@ -264,7 +318,7 @@ impl<P: Process> Cluster<P> {
     /// Returns the current network settings.
     #[must_use]
     pub const fn network(&self) -> &NetworkConfig {
-        self.network.config()
+        self.fields.network.config()
     }
 
     /// Returns the current minimum delay of a datagram from `from` to `to`.
@@ -276,14 +330,14 @@ impl<P: Process> Cluster<P> {
     /// Returns the network counters.
     #[must_use]
     pub const fn counters(&self) -> &Counters {
-        self.network.counters()
+        self.fields.network.counters()
     }
 
     /// Returns the number of datagrams that are in flight, held by a partition, or in the inbox of a paused
     /// process.
     #[must_use]
     pub const fn under_way(&self) -> usize {
-        self.datagrams.len()
+        self.fields.datagrams.len()
     }
 
     /// Returns the number of running members: running processes whose node is in `Phase::Running`. Processes

@@ -99,7 +99,7 @@ impl<P: Process> Sim<P> {
     }
 
     /// Restores the keys of a process that resumes from a snapshot, which contains only key ids.
-    pub(super) fn unlock(&self, process: &mut P) {
+    pub(super) fn unlock(&self, process: &mut dyn Process) {
         if let Some(all) = &self.keys.all {
             process.unlock(all);
         }

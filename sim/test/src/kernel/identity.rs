@@ -76,13 +76,13 @@ impl<P: Process> Sim<P> {
     /// Gives the address of `former` to `index`, and assigns `former` a new address. Returns the moved
     /// address.
     fn swap_address(&mut self, index: Index, former: Index) -> SocketAddr {
-        let address = self.cluster.entries[former.get()].host.address;
-        self.cluster.entries[former.get()].host.address = self.cluster.addresses.assign(former);
+        let address = self.cluster.fields.entries[former.get()].host.address;
+        self.cluster.fields.entries[former.get()].host.address = self.cluster.fields.addresses.assign(former);
 
-        let host = &mut self.cluster.entries[index.get()].host;
-        self.cluster.addresses.release(host.address);
+        let host = &mut self.cluster.fields.entries[index.get()].host;
+        self.cluster.fields.addresses.release(host.address);
         host.address = address;
-        self.cluster.addresses.reassign(address, index);
+        self.cluster.fields.addresses.reassign(address, index);
         self.cluster.addr(index)
     }
 
@@ -141,7 +141,7 @@ impl<P: Process> Sim<P> {
     /// Returns the violation if a check fails.
     pub fn save(&mut self, index: Index) -> Result<(), Violation> {
         let entry = &mut self.cluster.entries[index.get()];
-        let Some(process) = entry.process.as_ref().and_then(P::save) else { return Ok(()) };
+        let Some(process) = entry.process.as_deref().and_then(Process::save) else { return Ok(()) };
         let writes = self.engine.writes.of(index, entry.host.boots);
         let writes = writes.map(|write| (write.slot, write.serial, write.bytes.clone())).collect();
         let confirmed = entry.host.confirmed.clone();
@@ -218,7 +218,7 @@ impl<P: Process> Sim<P> {
         self.unlock(&mut process);
 
         let entry = &mut self.cluster.entries[index.get()];
-        entry.process = Some(process);
+        entry.process = Some(Box::new(process));
         let host = &mut entry.host;
         // A boot since the snapshot has reset the host's clock, and the time of a process must not go back.
         host.clock.continue_from(saved.clock, now);
@@ -237,9 +237,9 @@ impl<P: Process> Sim<P> {
     /// Submits writes on behalf of the current boot of a process.
     pub(super) fn write_all(&mut self, node: Index, writes: Vec<(bruit_core::Slot, u64, Vec<u8>)>) {
         for (slot, serial, bytes) in writes {
-            let host = &mut self.cluster.entries[node.get()].host;
+            let host = &mut self.cluster.fields.entries[node.get()].host;
             let write = Write { node, boot: host.boots, slot, serial, bytes };
-            self.engine.submit_write(self.cluster.now, host, write);
+            self.engine.submit_write(self.cluster.fields.now, host, write);
         }
     }
 }

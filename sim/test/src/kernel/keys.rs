@@ -1,8 +1,8 @@
 //! The key files of processes. The simulator knows all keys, so that it can decrypt datagrams for the checks.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Key, Keyring, Time};
 
 use crate::base::{Index, Purpose, Random};
@@ -22,7 +22,7 @@ pub fn unix_secs(now: Time) -> u64 {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Keys {
     /// The key files of individual processes, which take precedence over `common`.
-    pub(super) by_process: BTreeMap<Index, String>,
+    pub(super) by_process: SortedMap<Index, String>,
     /// The key file of all other processes, if there is one.
     pub(super) common: Option<String>,
     /// All encryption keys of the run, or `None` until the first key file is written.

@@ -124,8 +124,8 @@ impl<P: Process> Sim<P> {
         }
 
         if self.busy_until(node).is_none() {
-            let inbox = &mut self.cluster.entries[node.get()].host.inbox;
-            let Some(id) = inbox.pop(&self.cluster.datagrams) else { return Ok(()) };
+            let inbox = &mut self.cluster.fields.entries[node.get()].host.inbox;
+            let Some(id) = inbox.pop(&self.cluster.fields.datagrams) else { return Ok(()) };
             self.deliver(id, node)?;
         }
 

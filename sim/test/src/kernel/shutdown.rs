@@ -48,7 +48,7 @@ impl<P: Process> Sim<P> {
         self.schedule_for(node, deadline, Due::Exit(node));
 
         self.observe(&Happening::Signalled { node })?;
-        self.with_process(node, 6, P::on_shutdown_signal);
+        self.with_process(node, 6, Process::on_shutdown_signal);
         self.after_input(node)
     }
 

@@ -1,15 +1,16 @@
 //! The [`Sim`] type and its run loop.
 
+use core::any::Any;
 use core::fmt;
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Boot, Time};
 
 use super::applied::Applied;
 use super::check::{Check, Violation};
-use super::cluster::Cluster;
+use super::cluster::{Cluster, clone_process};
 use super::keys::Keys;
 use super::op::Op;
 use super::recorder::Recorder;
@@ -51,9 +52,9 @@ pub struct Sim<P> {
     pub(super) cluster: Cluster<P>,
     pub(super) engine: Engine,
     pub(super) checks: Vec<Box<dyn Check<Cluster<P>>>>,
-    pub(super) factory: Factory<P>,
+    pub(super) factory: Factory,
     /// The leases that [`Op::SetLease`] has chosen.
-    pub(super) leases: BTreeMap<Index, Duration>,
+    pub(super) leases: SortedMap<Index, Duration>,
     pub(super) crash_point: Option<CrashPoint>,
     /// Applies the operations of a plan.
     pub(crate) applier: Applier<P>,
@@ -83,12 +84,12 @@ pub struct Sim<P> {
     pub(crate) sends_commands: bool,
     /// If set, holds the crashed processes instead of dropping them, so that their destructors cannot affect
     /// the run.
-    pub(crate) crashed: Option<Vec<P>>,
+    pub(crate) crashed: Option<Vec<Box<dyn Process>>>,
 }
 
 /// Creates a process at each boot, with the lease of an [`Op::SetLease`]. The result must depend only on the
 /// arguments.
-pub(crate) type Factory<P> = Arc<dyn Fn(Boot, Option<Duration>) -> P + Send + Sync>;
+pub(crate) type Factory = Arc<dyn Fn(Boot, Option<Duration>) -> Box<dyn Process> + Send + Sync>;
 
 /// [`Sim::apply`], or a function that supports fewer operations.
 pub(crate) type Applier<P> = fn(&mut Sim<P>, Op) -> Result<(), Violation>;
@@ -109,7 +110,7 @@ impl<P> fmt::Debug for Sim<P> {
 /// Cloning forks the run: the clone continues exactly as the original would. The checks are not cloned.
 impl<P: Process + Clone> Clone for Sim<P> {
     fn clone(&self) -> Self {
-        Self { crashed: self.crashed.clone(), ..self.fork(P::clone, Arc::clone(&self.factory), self.applier) }
+        self.fork(&clone_process::<P>, Arc::clone(&self.factory))
     }
 }
 
@@ -123,13 +124,8 @@ impl<P> Sim<P> {
     }
 
     /// Copies the run without its checks, and converts each process.
-    pub(crate) fn fork<Q>(
-        &self,
-        convert: impl Fn(&P) -> Q,
-        factory: Factory<Q>,
-        applier: Applier<Q>,
-    ) -> Sim<Q> {
-        Sim {
+    pub(crate) fn fork(&self, convert: &dyn Fn(&dyn Process) -> Box<dyn Process>, factory: Factory) -> Self {
+        Self {
             seed: self.seed,
             cluster: self.cluster.fork(convert),
             engine: self.engine.clone(),
@@ -137,7 +133,7 @@ impl<P> Sim<P> {
             factory,
             leases: self.leases.clone(),
             crash_point: self.crash_point.clone(),
-            applier,
+            applier: self.applier,
             plan: self.plan.clone(),
             held: self.held.clone(),
             tick_delay_random: self.tick_delay_random.clone(),
@@ -166,11 +162,11 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_millis(10);
 impl<P: Process> Sim<P> {
     /// Creates an empty cluster at time zero. `factory` creates the process at each start and restart.
     pub fn new(seed: u64, factory: impl Fn(Boot) -> P + Send + Sync + 'static) -> Self {
-        Self::with_applier(seed, Arc::new(move |boot, _| factory(boot)), Self::apply)
+        Self::with_applier(seed, Arc::new(move |boot, _| Box::new(factory(boot))), Self::apply)
     }
 
     #[doc(hidden)]
-    pub fn with_applier(seed: u64, factory: Factory<P>, applier: Applier<P>) -> Self {
+    pub fn with_applier(seed: u64, factory: Factory, applier: Applier<P>) -> Self {
         let tie_breaker_seed = Random::of(seed, Purpose::Tie, 0).next_u64();
         Self {
             seed,
@@ -189,7 +185,7 @@ impl<P: Process> Sim<P> {
             shard_sets: Vec::new(),
             is_new_cluster: false,
             reboots_hosts: false,
-            leases: BTreeMap::new(),
+            leases: SortedMap::new(),
             crash_point: None,
             applied: Applied::default(),
             serial: 0,
@@ -230,7 +226,7 @@ impl<P: Process> Sim<P> {
         self.cluster.network.record_losses();
     }
 
-    pub(crate) const fn app_warnings(&self) -> &BTreeSet<String> {
+    pub(crate) const fn app_warnings(&self) -> &SortedSet<String> {
         &self.engine.app_warnings
     }
 
@@ -254,7 +250,7 @@ impl<P: Process> Sim<P> {
     /// Returns the global simulation time. The local clocks of processes may differ from it.
     #[must_use]
     pub const fn now(&self) -> Time {
-        self.cluster.now
+        self.cluster.fields.now
     }
 
     /// Returns the processes and the network.
@@ -293,7 +289,14 @@ impl<P: Process> Sim<P> {
         index: Index,
         f: impl FnOnce(&mut P, Time, &mut Io<'_>) -> R,
     ) -> Result<R, Violation> {
-        let result = self.with_process(index, 1, f).expect("the process runs");
+        let typed = |process: &mut dyn Process, now, io: &mut Io<'_>| {
+            f(
+                (process as &mut dyn Any).downcast_mut().expect("all processes of a run have one type"),
+                now,
+                io,
+            )
+        };
+        let result = self.with_process(index, 1, typed).expect("the process runs");
         self.after_input(index)?;
         Ok(result)
     }

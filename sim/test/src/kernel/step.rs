@@ -5,7 +5,7 @@ use core::time::Duration;
 use bruit_core::Time;
 
 use super::check::Violation;
-use super::cluster::{Cluster, ProcessEntry};
+use super::cluster::{ClusterFields, ProcessEntry};
 use super::happening::Happening;
 use super::sim::Sim;
 use crate::base::{Index, hash_bytes, mix, panics};
@@ -183,14 +183,14 @@ impl<P: Process> Sim<P> {
 
     fn complete_write(&mut self, number: u32) -> Result<(), Violation> {
         let write = self.engine.writes.take(number);
-        let host = &mut self.cluster.entries[write.node.get()].host;
+        let host = &mut self.cluster.fields.entries[write.node.get()].host;
         if host.status == Status::Crashed || host.boots != write.boot {
             return Ok(());
         }
 
         if host.writer.finish(number) {
             self.applied.slow_writes += 1;
-            self.engine.start_next_write(self.cluster.now, write.node, host);
+            self.engine.start_next_write(self.cluster.fields.now, write.node, host);
         }
 
         let node = write.node;
@@ -207,13 +207,13 @@ impl<P: Process> Sim<P> {
             return self.crash_at(point, node);
         }
 
-        self.cluster.entries[node.get()].host.disk.write(slot, (write.boot, serial), write.bytes);
+        self.cluster.fields.entries[node.get()].host.disk.write(slot, (write.boot, serial), write.bytes);
         self.observe(&Happening::Durable { node, slot, serial })?;
         if let Some(point) = crash_point {
             return self.crash_at(&point, node);
         }
 
-        let host = &mut self.cluster.entries[node.get()].host;
+        let host = &mut self.cluster.fields.entries[node.get()].host;
         if host.status == Status::Paused {
             host.confirmed.push((slot, serial));
             return Ok(());
@@ -276,12 +276,13 @@ impl<P: Process> Sim<P> {
         &mut self,
         index: Index,
         digest: u64,
-        f: impl FnOnce(&mut P, Time, &mut Io<'_>) -> R,
+        f: impl FnOnce(&mut dyn Process, Time, &mut Io<'_>) -> R,
     ) -> Option<R> {
         let Self { cluster, engine, seed, .. } = self;
-        let Cluster { now, entries, network, addresses, datagrams, changes, notes, .. } = cluster;
+        let ClusterFields { now, entries, network, addresses, datagrams, changes, notes, .. } =
+            &mut cluster.fields;
         let ProcessEntry { process, host } = &mut entries[index.get()];
-        let process = process.as_mut()?;
+        let process = process.as_deref_mut()?;
         if let Some(machine) = engine.resources.get(index) {
             machine.charge_event(*now);
         }
@@ -350,7 +351,7 @@ impl<P: Process> Sim<P> {
     /// Reads a process's next wake-up time, which may have changed, and schedules it.
     pub(super) fn reschedule(&mut self, index: Index, now: Time) {
         let ProcessEntry { process, host } = &mut self.cluster.entries[index.get()];
-        let wake = process.as_ref().and_then(P::next_wake);
+        let wake = process.as_deref().and_then(Process::next_wake);
         host.next_wake = wake.map_or(Time::MAX, |wake| host.clock.true_time_at(wake));
         if host.status == Status::Running && host.next_wake < host.requested_wake {
             self.add_wake(index, now);

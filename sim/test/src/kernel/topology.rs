@@ -64,11 +64,11 @@ impl<P: Process> Sim<P> {
     /// Returns the violation if a check fails.
     #[doc(alias = "readdress")]
     pub fn slip(&mut self, index: Index) -> Result<(), Violation> {
-        let address = self.cluster.addresses.assign(index);
-        let host = &mut self.cluster.entries[index.get()].host;
-        self.cluster.addresses.release(host.address);
+        let address = self.cluster.fields.addresses.assign(index);
+        let host = &mut self.cluster.fields.entries[index.get()].host;
+        self.cluster.fields.addresses.release(host.address);
         host.address = address;
-        self.cluster.network.topology_mut().move_silently(index);
+        self.cluster.fields.network.topology_mut().move_silently(index);
 
         self.applied.slips += 1;
         self.hash_operation(18, index);
@@ -177,7 +177,8 @@ impl<P: Process> Sim<P> {
                 continue;
             }
 
-            let Some(mut node) = self.cluster.process(intercepted.victim).and_then(P::copy_of_node) else {
+            let Some(mut node) = self.cluster.any_process(intercepted.victim).and_then(Process::copy_of_node)
+            else {
                 continue;
             };
             let event = Event::Datagram { from: intercepted.source, bytes: &intercepted.bytes };
@@ -202,7 +203,7 @@ impl<P: Process> Sim<P> {
 
     /// Counts a spoofer's response, and returns whether it is within the limit.
     const fn charge_spoofer_response(&mut self) -> bool {
-        let second = self.cluster.now.as_millis() / 1_000;
+        let second = self.cluster.fields.now.as_millis() / 1_000;
         let (counted_second, count) = &mut self.engine.spoofer_responses;
 
         *count = if *counted_second == second { count.saturating_add(1) } else { 1 };
@@ -212,16 +213,21 @@ impl<P: Process> Sim<P> {
 
     /// Sends a spoofed datagram over the victim's links.
     fn send_spoofed(&mut self, victim: Index, to: SocketAddr, bytes: &[u8]) -> Result<(), Violation> {
-        let now = self.cluster.now;
-        let source = Endpoint::spoofer(self.cluster.entries[victim.get()].host.address);
-        let recipient = self.cluster.network.topology_mut().arrive(now, source, to, &self.cluster.addresses);
+        let now = self.cluster.fields.now;
+        let source = Endpoint::spoofer(self.cluster.fields.entries[victim.get()].host.address);
+        let recipient = self.cluster.fields.network.topology_mut().arrive(
+            now,
+            source,
+            to,
+            &self.cluster.fields.addresses,
+        );
         let (owner, target) = match recipient {
             Some(Recipient::Process(owner, target)) => (Some(owner), Some(target)),
             Some(Recipient::Spoofer(_)) | None => (None, None),
         };
 
         self.applied.forged += 1;
-        let fate = match (self.cluster.network.send(now, victim, owner, bytes.len()), target) {
+        let fate = match (self.cluster.fields.network.send(now, victim, owner, bytes.len()), target) {
             (Verdict::Drop(reason), _) => Fate::Dropped(reason),
             (Verdict::Carry { .. }, None) => Fate::Dropped(DropReason::Unreachable),
             (Verdict::Carry { delay, duplicate_delay, .. }, Some(target)) => {
@@ -236,8 +242,8 @@ impl<P: Process> Sim<P> {
                         digest: hash_bytes(bytes),
                         bytes: bytes.to_vec(),
                     };
-                    let id = self.cluster.datagrams.insert(datagram);
-                    let host = &mut self.cluster.entries[victim.get()].host;
+                    let id = self.cluster.fields.datagrams.insert(datagram);
+                    let host = &mut self.cluster.fields.entries[victim.get()].host;
                     self.engine.push(now + Duration::from_nanos(delay), victim, host, Due::Deliver(id));
                 }
                 let arrives = now + Duration::from_nanos(delay);

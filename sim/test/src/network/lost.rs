@@ -2,9 +2,9 @@
 //! link and its send time, which do not depend on how many datagrams were sent before it.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use bruit_core::Time;
+use bruit_core::sorted::SortedSet;
 use serde::{Deserialize, Serialize};
 
 use crate::base::Index;
@@ -26,8 +26,8 @@ pub struct Lost {
 #[derive(Clone, Debug, Default)]
 pub(super) struct LossLog {
     /// The datagrams to drop, or `None` if losses are random.
-    scripted: Option<BTreeSet<Lost>>,
-    lost: BTreeSet<Lost>,
+    scripted: Option<SortedSet<Lost>>,
+    lost: SortedSet<Lost>,
 }
 
 impl LossLog {
@@ -43,7 +43,7 @@ impl LossLog {
     }
 
     pub(super) fn script(&mut self, datagrams: &[Lost]) {
-        self.scripted.insert(BTreeSet::new()).extend(datagrams);
+        self.scripted.insert(SortedSet::new()).extend(datagrams);
     }
 
     pub(super) fn losses(&self) -> Vec<Lost> {

@@ -2,9 +2,9 @@
 
 use core::net::SocketAddr;
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use bruit_core::Time;
+use bruit_core::sorted::SortedMap;
 use serde::{Deserialize, Serialize};
 
 use super::address::SOCKET_PORT;
@@ -38,15 +38,15 @@ pub(super) struct Nat {
     pub(super) kind: Translation,
     /// The dynamic port mappings. The key is the external port and the peer. The value is the time of last
     /// use and the internal port.
-    mappings: BTreeMap<(u16, SocketAddr), (Time, u16)>,
+    mappings: SortedMap<(u16, SocketAddr), (Time, u16)>,
     /// The peers that have sent to the published port, with the time of their last traffic. Responses to
     /// these peers use the published port.
-    published_peers: BTreeMap<SocketAddr, Time>,
+    published_peers: SortedMap<SocketAddr, Time>,
 }
 
 impl Nat {
     pub(super) const fn new(kind: Translation) -> Self {
-        Self { kind, mappings: BTreeMap::new(), published_peers: BTreeMap::new() }
+        Self { kind, mappings: SortedMap::new(), published_peers: SortedMap::new() }
     }
 
     /// Maps an outgoing datagram from the internal `port`, and returns the external port that `to` sees.

@@ -7,9 +7,9 @@
 //! Partitions apply to processes, regardless of their addresses.
 
 use core::net::SocketAddr;
-use std::collections::{BTreeMap, BTreeSet};
 
 use bruit_core::Time;
+use bruit_core::sorted::{SortedMap, SortedSet};
 
 use super::address::{AddressBook, AddressNumber, SOCKET_PORT};
 use super::endpoint::{Endpoint, EndpointKind, Lan};
@@ -19,7 +19,7 @@ use crate::base::{Index, mix};
 /// The networks and the NAT of one process.
 #[derive(Clone, Debug)]
 struct HostNetworks {
-    lans: BTreeSet<Lan>,
+    lans: SortedSet<Lan>,
     nat: Option<Nat>,
     /// The number of extra sockets that the process has opened. It listens on the default socket and the
     /// latest extra socket.
@@ -28,7 +28,7 @@ struct HostNetworks {
 
 impl Default for HostNetworks {
     fn default() -> Self {
-        let mut lans = BTreeSet::new();
+        let mut lans = SortedSet::new();
         lans.insert(Lan::DEFAULT);
         Self { lans, nat: None, extra_sockets: 0 }
     }
@@ -74,16 +74,16 @@ pub(crate) enum Recipient {
 #[derive(Clone, Debug, Default)]
 #[doc(hidden)]
 pub struct Topology {
-    hosts: BTreeMap<Index, HostNetworks>,
+    hosts: SortedMap<Index, HostNetworks>,
     /// The processes that start without an address and learn it from others.
-    address_learners: BTreeSet<Index>,
+    address_learners: SortedSet<Index>,
     /// The processes whose address has changed without their knowledge.
-    silently_moved: BTreeSet<Index>,
+    silently_moved: SortedSet<Index>,
     /// The backends of each load-balanced address. That address reuses the `AddressNumber` of its first
     /// backend.
-    services: BTreeMap<AddressNumber, Vec<Index>>,
+    services: SortedMap<AddressNumber, Vec<Index>>,
     /// The processes that are impersonated by a spoofer that also answers datagrams.
-    responding_spoofers: BTreeSet<Index>,
+    responding_spoofers: SortedSet<Index>,
 }
 
 impl Topology {
@@ -193,7 +193,7 @@ impl Topology {
     }
 
     /// Returns the networks in which a process can send.
-    fn lans(&self, node: Index) -> BTreeSet<Lan> {
+    fn lans(&self, node: Index) -> SortedSet<Lan> {
         self.hosts.get(&node).map_or_else(|| HostNetworks::default().lans, |host| host.lans.clone())
     }
 

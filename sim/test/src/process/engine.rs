@@ -53,7 +53,7 @@ pub(crate) struct Engine {
     /// Whether the last event that [`Io::drive`](crate::Io::drive) has passed to a node was a tick.
     pub(crate) has_node_ticked: bool,
     /// The mistakes of applications that do not fail a run.
-    pub(crate) app_warnings: std::collections::BTreeSet<String>,
+    pub(crate) app_warnings: bruit_core::sorted::SortedSet<String>,
     /// Whether the latest administrative result has approved a stop.
     pub(crate) is_stop_approved: bool,
     /// The members for which the node requested admission during the current input.
@@ -197,7 +197,7 @@ impl Engine {
             latest_requests: Vec::new(),
             has_node_ticked: false,
             is_stop_approved: false,
-            app_warnings: std::collections::BTreeSet::new(),
+            app_warnings: bruit_core::sorted::SortedSet::new(),
             admission_requests: Vec::new(),
             key_changes: Vec::new(),
             shard_changes: Vec::new(),

@@ -1,14 +1,14 @@
 //! An application's files on the simulated disk. A write becomes durable after the disk delay, and is lost if
 //! the process crashes first.
 
-use std::collections::BTreeMap;
+use bruit_core::sorted::SortedMap;
 
 use crate::base::Index;
 
 /// The durable files of a process.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Files {
-    files: BTreeMap<String, File>,
+    files: SortedMap<String, File>,
     /// The files that became durable during a pause. The process is notified when it resumes.
     pub(crate) confirmed: Vec<String>,
 }

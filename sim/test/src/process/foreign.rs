@@ -1,9 +1,9 @@
 //! The disk of a host that was a member of another cluster with the same name.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use bruit_core::quorum::{Roster, RosterChange, Rule, Seat};
+use bruit_core::sorted::SortedMap;
 use bruit_core::{
     Action, Boot, Command, Config, Event, Generations, Node, NodeId, Slot, Time, Write, virtual_addr,
 };
@@ -33,7 +33,7 @@ pub fn disk(id: NodeId, seed: [u8; 32]) -> Vec<(Slot, Vec<u8>)> {
     config.store.persist_after = Duration::from_millis(1);
     let boot = Boot::new(id, id.to_string(), virtual_addr(1), 1, seed);
     let mut node = Node::new(boot, config, Time::ZERO).expect("the configuration is valid");
-    let mut disk = BTreeMap::new();
+    let mut disk = SortedMap::new();
 
     drive(&mut node, Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO, &mut disk);
     let write = |key| vec![Write::put(key, VALUE)];
@@ -65,7 +65,7 @@ pub fn disk(id: NodeId, seed: [u8; 32]) -> Vec<(Slot, Vec<u8>)> {
 }
 
 /// Passes an event to the node, and completes its disk writes immediately.
-fn drive(node: &mut Node, event: Event<'_>, now: Time, disk: &mut BTreeMap<Slot, Vec<u8>>) {
+fn drive(node: &mut Node, event: Event<'_>, now: Time, disk: &mut SortedMap<Slot, Vec<u8>>) {
     for action in node.handle(event, now) {
         if let Action::Store { slot, serial, bytes } = action {
             disk.insert(slot, bytes.into_owned());

@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
+use bruit_core::sorted::SortedMap;
 use bruit_core::{ArchiveTag, NodeId, Slot, Time};
 use serde::{Deserialize, Serialize};
 
@@ -145,7 +146,7 @@ pub struct Disk {
 }
 
 /// The reason for an archive, and the content of its slots.
-pub type Archive = (ArchiveTag, BTreeMap<Slot, Vec<u8>>);
+pub type Archive = (ArchiveTag, SortedMap<Slot, Vec<u8>>);
 
 /// The current and the previous content of a slot (a named piece of durable state).
 #[derive(Clone, Debug)]

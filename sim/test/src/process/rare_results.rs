@@ -2,11 +2,11 @@
 //! production.
 
 use core::fmt;
-use std::collections::BTreeSet;
 
 use bruit_core::election::Leadership;
 use bruit_core::registers::{RegisterError, RegisterRequest, RegisterResponse, RegisterState};
 use bruit_core::requests::RequestFailure;
+use bruit_core::sorted::SortedSet;
 use bruit_core::{Answer, Command, Node, Notice, Phase, Rejected, Time};
 use serde::{Deserialize, Serialize};
 
@@ -87,7 +87,7 @@ pub(crate) struct Interception {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RareResults {
     /// Each of these replaces the next result that it fits.
-    pub(crate) due: BTreeSet<RareResult>,
+    pub(crate) due: SortedSet<RareResult>,
     /// The number of requests that have got an id without the node.
     intercepted_requests: u64,
     /// The boot number of the latest process that has deleted a KV key.
@@ -114,7 +114,7 @@ impl RareResults {
     }
 
     fn take(&mut self, result: RareResult) -> Option<RareResult> {
-        self.due.take(&result)
+        self.due.remove(&result).then_some(result)
     }
 
     /// Returns the result of a command, if a rare one is due that keeps the command from the node.

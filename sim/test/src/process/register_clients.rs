@@ -1,11 +1,10 @@
 //! The versions and fencing tokens that the simulated applications remember for their register requests.
 
-use std::collections::BTreeMap;
-
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
 use bruit_core::registers::{Fence, RegisterError, RegisterResponse, RequestId};
 use bruit_core::shards::ShardChange;
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Expect, Notice, Version};
 use serde::{Deserialize, Serialize};
 
@@ -30,9 +29,9 @@ pub enum FenceSource {
 pub(crate) struct RegisterClients {
     /// The key of the request that is being submitted, and has no id yet.
     pub(crate) submitted_key: Option<String>,
-    pending_keys: BTreeMap<(Index, RequestId), String>,
-    versions: BTreeMap<(Index, String), Option<Version>>,
-    fences: BTreeMap<(Index, FenceSource), Fence>,
+    pending_keys: SortedMap<(Index, RequestId), String>,
+    versions: SortedMap<(Index, String), Option<Version>>,
+    fences: SortedMap<(Index, FenceSource), Fence>,
 }
 
 impl RegisterClients {

@@ -1,10 +1,11 @@
 //! Records the holders of locks and shards over time.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bruit_core::locks::LockState;
 use bruit_core::shards::ShardChange;
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Notice, Time};
 use serde::Serialize;
 
@@ -43,10 +44,10 @@ pub(super) struct Hold {
 pub(super) struct Holders {
     /// The current holders of each resource. There are several if mutual exclusion is violated, which the
     /// report must show.
-    current: BTreeMap<Resource, Vec<Hold>>,
+    current: SortedMap<Resource, Vec<Hold>>,
     pub(super) ended: VecDeque<(Resource, Hold, Time)>,
     grants: usize,
-    shard_counts: BTreeMap<String, u16>,
+    shard_counts: SortedMap<String, u16>,
     next_poll: Time,
 }
 
@@ -153,7 +154,7 @@ impl Holders {
         let ended =
             self.ended.iter().rev().map(|(resource, hold, until)| (resource, hold, Some(micros(*until))));
 
-        let mut groups = BTreeMap::new();
+        let mut groups = SortedMap::new();
         let mut used = 0;
         let mut shown = 0;
         for (resource, hold, until) in current.chain(ended) {

@@ -1,7 +1,7 @@
 //! Removes processes and operations from a run. Processes and partitions are numbered in creation order, so
 //! the remaining ones must be renumbered.
 
-use std::collections::BTreeMap;
+use bruit_core::sorted::SortedMap;
 
 use crate::base::Index;
 use crate::faults::Act;
@@ -11,7 +11,7 @@ use crate::network::PartitionId;
 /// Maps the old index of each remaining process to its new index.
 #[derive(Clone, Debug, Default)]
 #[doc(hidden)]
-pub struct IndexMapping(BTreeMap<Index, Index>);
+pub struct IndexMapping(SortedMap<Index, Index>);
 
 impl IndexMapping {
     pub(crate) fn get(&self, node: Index) -> Option<Index> {
@@ -58,7 +58,7 @@ pub(super) fn retain(
 }
 
 /// Maps the old id of each remaining partition to its new id.
-fn partition_ids(acts: &[Act], keeps_act: &impl Fn(usize) -> bool) -> BTreeMap<PartitionId, PartitionId> {
+fn partition_ids(acts: &[Act], keeps_act: &impl Fn(usize) -> bool) -> SortedMap<PartitionId, PartitionId> {
     let is_cut = |act: &Act| matches!(act.op, Op::Partition { .. });
     let kept =
         acts.iter().enumerate().filter(|(_, act)| is_cut(act)).map(|(position, _)| keeps_act(position));
@@ -74,7 +74,7 @@ fn partition_ids(acts: &[Act], keeps_act: &impl Fn(usize) -> bool) -> BTreeMap<P
 }
 
 /// Renumbers an operation. Returns `None` if it affects only removed processes.
-fn renumber(op: &Op, map: &IndexMapping, partition_ids: &BTreeMap<PartitionId, PartitionId>) -> Option<Op> {
+fn renumber(op: &Op, map: &IndexMapping, partition_ids: &SortedMap<PartitionId, PartitionId>) -> Option<Op> {
     let mut op = op.clone();
     let has_members = op.retain_members(&mut |node| map.get(*node).map(|new| *node = new).is_some());
     (has_members && renumber_heals(&mut op, partition_ids)).then_some(op)
@@ -82,7 +82,7 @@ fn renumber(op: &Op, map: &IndexMapping, partition_ids: &BTreeMap<PartitionId, P
 
 /// Updates the partition that a `heal` names. Returns false if the operation has nothing left to do.
 #[expect(clippy::wildcard_enum_match_arm, reason = "no other operation can contain a `heal`")]
-fn renumber_heals(op: &mut Op, partition_ids: &BTreeMap<PartitionId, PartitionId>) -> bool {
+fn renumber_heals(op: &mut Op, partition_ids: &SortedMap<PartitionId, PartitionId>) -> bool {
     match op {
         Op::Heal { cut } => partition_ids.get(cut).map(|new| *cut = *new).is_some(),
         Op::Every { ops, .. } => {

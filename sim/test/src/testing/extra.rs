@@ -1,7 +1,5 @@
 //! The runs that a test adds to its seeds and their aimed runs.
 
-use core::fmt;
-
 use super::DEPLOYMENT_FAULTS;
 use super::extra_run::ExtraRun;
 use super::progress::Progress;
@@ -11,7 +9,6 @@ use super::summary::Summary;
 use crate::base::{Purpose, Random};
 use crate::faults::aimed::AimedPlan;
 use crate::faults::{Kind, Plan, extra};
-use crate::process::Process;
 
 /// One in this many seeds has a run with additions.
 const SEED_INTERVAL: u64 = 2;
@@ -31,7 +28,7 @@ const fn implied_by(kind: Kind) -> &'static [Kind] {
     }
 }
 
-impl<P: Process + fmt::Debug + 'static> Runner<'_, P> {
+impl Runner<'_> {
     /// Runs the extra plans of a seed, and returns the first that fails.
     pub(super) fn try_extra(
         &self,

@@ -1,17 +1,15 @@
 //! Records each application's final state in a failing run, and the KV changes that it ignored.
 
 use core::cell::RefCell;
-use core::fmt;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bruit_core::Time;
 
-use super::{App, Hosted};
 use crate::base::{Index, panics};
 use crate::explain::{KeyChange, Keys};
 use crate::kernel::{Check, Cluster, Happening, Violation};
-use crate::process::Process;
+use crate::process::Untyped;
 use crate::timeline::Line;
 
 /// The latest state of each application. Clones share the recording.
@@ -30,11 +28,11 @@ struct AppState {
 
 impl FinalStates {
     /// Returns the name and the application state of each process.
-    pub(super) fn apps<P: Process + fmt::Debug>(&self, cluster: &Cluster<P>) -> Vec<(String, String)> {
+    pub(super) fn apps(&self, cluster: &Cluster<Untyped>) -> Vec<(String, String)> {
         let describe = |(node, state): (Index, &AppState)| {
             // An application that holds the shared state changes without an input. After a panic, however,
             // its `Debug` may panic too.
-            let current = cluster.process(node).and_then(|app| panics::catch(|| format!("{app:?}")).ok());
+            let current = cluster.any_process(node).and_then(|app| panics::catch(|| format!("{app:?}")).ok());
             (node.to_string(), current.unwrap_or_else(|| state.app.clone()))
         };
         cluster.indices().zip(&self.0.borrow().1).map(describe).collect()
@@ -77,13 +75,13 @@ impl AppState {
     }
 }
 
-impl<A: App> Check<Cluster<Hosted<A>>> for FinalStates {
-    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Hosted<A>>) -> Result<(), Violation> {
+impl Check<Cluster<Untyped>> for FinalStates {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Untyped>) -> Result<(), Violation> {
         if let Happening::Handled { node } | Happening::Crashed { node } = *happening {
             let (keys, final_states) = &mut *self.0.borrow_mut();
             final_states.resize_with(cluster.len(), AppState::default);
 
-            match cluster.app(node) {
+            match cluster.any_process(node) {
                 Some(app) => final_states[node.get()].record(
                     format!("{app:?}"),
                     keys.changes(node, cluster),

@@ -12,13 +12,15 @@ use bruit_core::{Node, Notice};
 use super::final_states::FinalStates;
 use super::nodes::NodeSettings;
 use super::run::{Observers, Runner, Target};
-use super::{App, Context, Failure, Hosted, Test};
+use super::target::AppTest;
+use super::{App, Context, Failure, Hosted};
 use crate::base::{Index, hash_bytes, panics};
 use crate::explain::Story;
 use crate::faults::fuzzed::{self, Scripts};
 use crate::faults::{Plan, app, lost_member, start};
+use crate::kernel::cluster::downcast;
 use crate::kernel::{Cluster, Sim, Violation};
-use crate::process::{Epochs, Process};
+use crate::process::{Epochs, Process, Untyped};
 use crate::report::Report;
 
 /// The longest wait for the boot, and then for the owners of the shards, in leases.
@@ -34,7 +36,7 @@ impl App for BootNotices {
     }
 }
 
-type Booted = Sim<Hosted<BootNotices>>;
+type Booted = Sim<Untyped>;
 
 thread_local! {
     /// The latest booted cluster. It is not part of the test, because a fuzz target builds its test for each input.
@@ -42,8 +44,8 @@ thread_local! {
 }
 
 /// Starts the nodes, and runs until they know each other and have a leader. The result depends only on `settings`.
-fn boot(settings: &NodeSettings, observers: Observers<Hosted<BootNotices>>) -> Booted {
-    let mut sim = settings.clone().simulation(0, |node| Hosted::new(BootNotices::default(), node));
+fn boot(settings: &NodeSettings, observers: Observers) -> Booted {
+    let mut sim = settings.clone().simulation(0, |node| Box::new(Hosted::new(BootNotices::default(), node)));
     for observer in observers {
         sim.check(observer);
     }
@@ -65,7 +67,7 @@ fn boot_once(settings: &NodeSettings) -> Rc<Booted> {
     })
 }
 
-fn has_owners_for_all_shards<P: Process>(cluster: &Cluster<P>) -> bool {
+fn has_owners_for_all_shards(cluster: &Cluster<Untyped>) -> bool {
     let owned = |name: &str| -> usize {
         cluster.nodes().filter_map(|(_, node)| node.shards(name)).map(|set| set.owned().count()).sum()
     };
@@ -74,8 +76,8 @@ fn has_owners_for_all_shards<P: Process>(cluster: &Cluster<P>) -> bool {
 }
 
 /// A test with one decoded input.
-struct FuzzedTest<'a, A> {
-    test: &'a Test<A>,
+struct FuzzedTest<'a> {
+    test: &'a AppTest<'a>,
     settings: NodeSettings,
     plan: Plan,
     scripts: Arc<Scripts>,
@@ -83,25 +85,31 @@ struct FuzzedTest<'a, A> {
 
 /// Returns the members that an input may lose. A rehearsal for each input would be too slow, so an application
 /// that names its own voters loses none.
-fn dispensable_members<A: App>(test: &Test<A>, members: u32) -> Vec<Index> {
-    if !test.options.loses_member || test.voters == 0 && test.may_use_leases() {
+fn dispensable_members(test: &AppTest<'_>, members: u32) -> Vec<Index> {
+    if !test.setup.options.loses_member || test.setup.voters == 0 && test.may_use_leases() {
         return Vec::new();
     }
 
-    let voters: Vec<Index> = (0..test.voters.min(members)).map(Index).collect();
+    let voters: Vec<Index> = (0..test.setup.voters.min(members)).map(Index).collect();
     lost_member::dispensable(members, &voters, voters.len())
 }
 
-pub(super) fn run<A: App>(test: &Test<A>, data: &[u8]) -> Result<(), Box<Failure>> {
-    let nodes = test.voters.max(3).clamp(*test.options.nodes.start(), *test.options.nodes.end());
+pub(super) fn run(test: &AppTest<'_>, data: &[u8]) -> Result<(), Box<Failure>> {
+    let nodes =
+        test.setup.voters.max(3).clamp(*test.setup.options.nodes.start(), *test.setup.options.nodes.end());
     let dispensable = dispensable_members(test, nodes);
-    let (mut plan, scripts) =
-        fuzzed::decode(data, nodes, &test.options.faults, dispensable, test.config.election.lease);
+    let (mut plan, scripts) = fuzzed::decode(
+        data,
+        nodes,
+        &test.setup.options.faults,
+        dispensable,
+        test.setup.config.election.lease,
+    );
     test.apply_host_limits(&mut plan);
 
     let target =
-        FuzzedTest { test, settings: NodeSettings::new(test, &plan), plan, scripts: Arc::new(scripts) };
-    let runner = Runner { options: &test.options, target: &target };
+        FuzzedTest { test, settings: NodeSettings::new(test.setup, &plan), plan, scripts: Arc::new(scripts) };
+    let runner = Runner { options: &test.setup.options, target: &target };
 
     // This also keeps a panic from the hook of libFuzzer, which would abort before the failure is explained.
     panics::quietly(|| {
@@ -113,29 +121,25 @@ pub(super) fn run<A: App>(test: &Test<A>, data: &[u8]) -> Result<(), Box<Failure
     })
 }
 
-impl<A: App> Target<Hosted<A>> for FuzzedTest<'_, A> {
+impl Target for FuzzedTest<'_> {
     fn plan(&self, _seed: u64) -> Plan {
         self.plan.clone()
     }
 
-    fn simulation(&self, _: &Plan) -> Sim<Hosted<A>> {
-        let state = (self.test.new_state)();
+    fn simulation(&self, _: &Plan) -> Sim<Untyped> {
+        let state = (self.test.setup.new_state)();
         let shared = state.clone();
-        let new = Arc::clone(&self.test.new);
-        let workload = self.test.workload.clone();
-        let scripts = Arc::clone(&self.scripts);
-        let host =
-            move |node: Node| Hosted::new(new(&state), node).with(workload.clone(), Arc::clone(&scripts));
+        let (new, scripts) = (Arc::clone(&self.test.host), Arc::clone(&self.scripts));
+        let host = move |node: Node, notices: &[Notice<'static>]| new(&state, node, &scripts, notices);
 
         let settings = self.settings.clone();
         let restart = host.clone();
-        let mut sim = boot_once(&self.settings).fork(
-            |booted| {
-                host(booted.copy_of_node().expect("a hosted process has a node")).with_notices(&booted.0)
-            },
-            Arc::new(move |boot, _| restart(settings.node(boot))),
-            Sim::apply,
-        );
+        let convert = |booted: &dyn Process| {
+            let node = booted.copy_of_node().expect("a hosted process has a node");
+            host(node, &downcast::<Hosted<BootNotices>>(booted).0)
+        };
+        let mut sim = boot_once(&self.settings)
+            .fork(&convert, Arc::new(move |boot, _| restart(settings.node(boot), &[])));
         sim.share(shared);
         sim
     }
@@ -148,7 +152,7 @@ impl<A: App> Target<Hosted<A>> for FuzzedTest<'_, A> {
         true
     }
 
-    fn start(&self, sim: &mut Sim<Hosted<A>>, _: &Plan) -> Result<(), Violation> {
+    fn start(&self, sim: &mut Sim<Untyped>, _: &Plan) -> Result<(), Violation> {
         // Without this wait, most short inputs would end before any request reaches a shard.
         let limit: Duration = self.settings.config.election.lease * WAIT_LEASES;
         sim.start_applications()?;
@@ -167,7 +171,7 @@ impl<A: App> Target<Hosted<A>> for FuzzedTest<'_, A> {
         self.test.nondeterminism_message()
     }
 
-    fn recorders(&self, final_states: &FinalStates) -> Observers<Hosted<A>> {
+    fn recorders(&self, final_states: &FinalStates) -> Observers {
         self.test.recorders(final_states)
     }
 }

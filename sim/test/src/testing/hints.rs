@@ -1,20 +1,19 @@
 //! Describes the final state of a failed run, where that state often is the cause.
 
-use std::collections::BTreeMap;
-
 use bruit_core::ElectionMode;
+use bruit_core::sorted::SortedMap;
 use bruit_core::text::quoted;
 
 use crate::base::Index;
 use crate::kernel::Cluster;
-use crate::process::Process;
+use crate::process::Untyped;
 use crate::timeline::Line;
 
 /// The maximum number of shards that the description of a set lists.
 const SHARDS_LISTED_MAX: usize = 32;
 
 /// Explains a cluster that uses leases, but has never had voters.
-pub(super) fn missing_voters<P: Process>(cluster: &Cluster<P>) -> Option<String> {
+pub(super) fn missing_voters(cluster: &Cluster<Untyped>) -> Option<String> {
     let uses_leases = cluster.config()?.election.mode == ElectionMode::Lease;
     let has_roster = cluster.nodes().any(|(_, node)| node.quorum().roster().is_some());
 
@@ -26,8 +25,8 @@ pub(super) fn missing_voters<P: Process>(cluster: &Cluster<P>) -> Option<String>
 }
 
 /// Returns a line for each open shard set, with the owner of each shard.
-pub(super) fn shard_owners<P: Process>(cluster: &Cluster<P>) -> Vec<Line> {
-    let mut sets: BTreeMap<&str, Vec<Option<Index>>> = BTreeMap::new();
+pub(super) fn shard_owners(cluster: &Cluster<Untyped>) -> Vec<Line> {
+    let mut sets: SortedMap<&str, Vec<Option<Index>>> = SortedMap::new();
     for (index, node) in cluster.nodes() {
         for set in node.open_shards() {
             let owners = sets.entry(&set.options().name).or_default();

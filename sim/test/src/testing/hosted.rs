@@ -139,6 +139,10 @@ impl<A: App> Process for Hosted<A> {
         self.node.as_deref()
     }
 
+    fn as_debug(&self) -> &dyn fmt::Debug {
+        self
+    }
+
     fn request(&mut self, number: u64, now: Time, io: &mut Io<'_>) {
         let Some(workload) = self.workload.clone() else { return };
 

@@ -2,10 +2,10 @@
 
 use core::cell::RefCell;
 use core::time::Duration;
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bruit_core::Time;
+use bruit_core::sorted::SortedSet;
 
 use super::hints;
 use super::options::{Liveness, Options};
@@ -14,7 +14,7 @@ use crate::base::{FLAG_PERIODS, Index};
 use crate::faults::app::FIRST_LATE_REQUEST;
 use crate::kernel::{Check, Cluster, Happening, Sim, Violation};
 use crate::network::{Loss, Partition};
-use crate::process::Process;
+use crate::process::Untyped;
 
 /// How long a liveness property must stay true.
 pub(super) const HOLD_TIME: Duration = Duration::from_secs(2);
@@ -27,11 +27,11 @@ const FLAPPING_RELAPSES: u32 = 2;
 
 /// Records the processes whose links a fault has damaged. Clones share the recording.
 #[derive(Clone, Debug, Default)]
-pub(super) struct DamagedLinks(Rc<RefCell<BTreeSet<Index>>>);
+pub(super) struct DamagedLinks(Rc<RefCell<SortedSet<Index>>>);
 
-impl<P: Process> Check<Cluster<P>> for DamagedLinks {
+impl Check<Cluster<Untyped>> for DamagedLinks {
     #[expect(clippy::wildcard_enum_match_arm, reason = "few events damage a link")]
-    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Untyped>) -> Result<(), Violation> {
         match happening {
             // A split also cuts off the processes that it does not name.
             Happening::CutMade { cut: Partition::Split { .. }, .. } => {
@@ -53,7 +53,7 @@ impl<P: Process> Check<Cluster<P>> for DamagedLinks {
 
 impl DamagedLinks {
     /// Returns whether any view hides one of these processes, although it runs.
-    fn is_any_hidden<P: Process>(&self, cluster: &Cluster<P>) -> bool {
+    fn is_any_hidden(&self, cluster: &Cluster<Untyped>) -> bool {
         let running = self.0.borrow();
         let mut ids =
             running.iter().filter(|index| cluster.node(**index).is_some()).map(|index| cluster.id(*index));
@@ -76,11 +76,11 @@ struct Deadline<'a> {
 }
 
 impl<'a> Deadline<'a> {
-    fn new<P: Process>(
+    fn new(
         event: &'static str,
         within: Duration,
         damaged: &'a DamagedLinks,
-        cluster: &Cluster<P>,
+        cluster: &Cluster<Untyped>,
     ) -> Self {
         let now = cluster.now();
         let flag_time = cluster.config().map(|config| config.membership.probe_interval * FLAG_PERIODS);
@@ -92,7 +92,7 @@ impl<'a> Deadline<'a> {
         self.starts_at + self.within
     }
 
-    fn postpone_while_hidden<P: Process>(&mut self, cluster: &Cluster<P>) {
+    fn postpone_while_hidden(&mut self, cluster: &Cluster<Untyped>) {
         if self.starts_at < self.starts_at_latest && self.damaged.is_any_hidden(cluster) {
             self.starts_at = cluster.now().min(self.starts_at_latest);
         }
@@ -110,19 +110,19 @@ impl<'a> Deadline<'a> {
 }
 
 /// A liveness property, and what its evaluations have shown.
-struct Property<P> {
+struct Property {
     name: &'static str,
-    holds: Condition<P>,
+    holds: Condition,
     was_true: bool,
     /// How often the property has turned from true to false.
     relapses: u32,
 }
 
 /// Evaluates the properties in order, and returns the first false one with its message.
-fn first_false<'a, P>(
-    properties: &'a mut [Property<P>],
-    cluster: &Cluster<P>,
-) -> Option<(&'a Property<P>, String)> {
+fn first_false<'a>(
+    properties: &'a mut [Property],
+    cluster: &Cluster<Untyped>,
+) -> Option<(&'a Property, String)> {
     for property in properties {
         let result = (property.holds)(cluster);
         property.relapses += u32::from(property.was_true && result.is_err());
@@ -135,9 +135,9 @@ fn first_false<'a, P>(
 }
 
 /// Runs until the liveness properties of a test are true, or their deadline has passed.
-pub(super) fn await_properties<P: Process>(
-    sim: &mut Sim<P>,
-    options: &Options<P>,
+pub(super) fn await_properties(
+    sim: &mut Sim<Untyped>,
+    options: &Options,
     damaged: &DamagedLinks,
     has_workload: bool,
 ) -> Result<(), Violation> {
@@ -162,9 +162,9 @@ pub(super) fn await_properties<P: Process>(
 }
 
 /// Sends requests to all members, until the counts have increased or the deadline has passed.
-fn send_requests<P: Process>(
-    sim: &mut Sim<P>,
-    counts: &mut [Property<P>],
+fn send_requests(
+    sim: &mut Sim<Untyped>,
+    counts: &mut [Property],
     deadline: &mut Deadline<'_>,
 ) -> Result<(), Violation> {
     let mut numbers = FIRST_LATE_REQUEST..;
@@ -181,9 +181,9 @@ fn send_requests<P: Process>(
 }
 
 /// Runs until all properties have been true for [`HOLD_TIME`] without an interruption.
-fn await_all<P: Process>(
-    sim: &mut Sim<P>,
-    properties: &mut [Property<P>],
+fn await_all(
+    sim: &mut Sim<Untyped>,
+    properties: &mut [Property],
     deadline: &mut Deadline<'_>,
 ) -> Result<(), Violation> {
     loop {
@@ -207,7 +207,7 @@ fn await_all<P: Process>(
 /// Runs for [`HOLD_TIME`], unless a property becomes false. Returns whether all have stayed true.
 ///
 /// The properties are evaluated after every event, because one may be false for a single moment of each period.
-fn hold<P: Process>(sim: &mut Sim<P>, properties: &mut [Property<P>]) -> Result<bool, Violation> {
+fn hold(sim: &mut Sim<Untyped>, properties: &mut [Property]) -> Result<bool, Violation> {
     let end = sim.now() + HOLD_TIME;
     while sim.step(end)? {
         if first_false(properties, sim.cluster()).is_some() {
@@ -219,11 +219,11 @@ fn hold<P: Process>(sim: &mut Sim<P>, properties: &mut [Property<P>]) -> Result<
     Ok(first_false(properties, sim.cluster()).is_none())
 }
 
-fn violation<P: Process>(
-    property: &Property<P>,
+fn violation(
+    property: &Property,
     message: &str,
     deadline: &Deadline<'_>,
-    cluster: &Cluster<P>,
+    cluster: &Cluster<Untyped>,
 ) -> Violation {
     let mut text = if property.relapses >= FLAPPING_RELAPSES {
         let hold = crate::base::span::print(HOLD_TIME);

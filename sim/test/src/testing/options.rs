@@ -1,21 +1,22 @@
 //! The options and properties that all application tests have.
 
+use core::marker::PhantomData;
 use core::ops::{Range, RangeInclusive};
 use core::time::Duration;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use super::extra_run::ExtraRun;
-use super::properties::{Always, Condition, Healing, Whenever, without_message};
+use super::properties::{Always, Condition, Healing, Typed, Whenever, without_message};
 use crate::faults::Kind;
 use crate::kernel::{Check, Cluster, Happening};
-use crate::process::Process;
+use crate::process::{Process, Untyped};
 
 /// Creates a check for each run.
-type NewCheck<P> = Arc<dyn Fn(&Healing) -> Box<dyn Check<Cluster<P>>> + Send + Sync>;
+type NewCheck = Arc<dyn Fn(&Healing) -> Box<dyn Check<Cluster<Untyped>>> + Send + Sync>;
 
 /// Creates a liveness condition, given the state of the cluster when all faults heal.
-type NewCondition<P> = Arc<dyn Fn(&Cluster<P>) -> Condition<P> + Send + Sync>;
+type NewCondition = Arc<dyn Fn(&Cluster<Untyped>) -> Condition + Send + Sync>;
 
 /// The kind of a liveness property.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,7 +35,7 @@ pub(crate) fn intern(name: &str) -> &'static str {
     interned
 }
 
-pub(crate) struct Options<P> {
+pub(crate) struct Options {
     pub(crate) nodes: RangeInclusive<u32>,
     pub(crate) seeds: Range<u64>,
     pub(crate) faults: Vec<Kind>,
@@ -53,11 +54,11 @@ pub(crate) struct Options<P> {
     pub(crate) shrink_limit: Option<Duration>,
     /// The real time after which no further run starts.
     pub(crate) budget: Duration,
-    pub(super) checks: Vec<NewCheck<P>>,
-    pub(super) finally: Vec<(&'static str, Liveness, NewCondition<P>)>,
+    pub(super) checks: Vec<NewCheck>,
+    pub(super) finally: Vec<(&'static str, Liveness, NewCondition)>,
 }
 
-impl<P> Clone for Options<P> {
+impl Clone for Options {
     fn clone(&self) -> Self {
         Self {
             nodes: self.nodes.clone(),
@@ -72,7 +73,7 @@ impl<P> Clone for Options<P> {
     }
 }
 
-impl<P: Process + 'static> Options<P> {
+impl Options {
     pub(crate) fn new(faults: Vec<Kind>, warm_up: Option<Duration>) -> Self {
         Self {
             nodes: 3..=5,
@@ -129,23 +130,23 @@ impl<P: Process + 'static> Options<P> {
             .then(|| format!("this test cannot inject the faults {unsupported:?}; choose from {supported:?}"))
     }
 
-    pub(crate) fn add_check<C: Check<Cluster<P>> + 'static>(
+    pub(crate) fn add_check<P: Process, C: Check<Cluster<P>> + 'static>(
         &mut self,
         new: impl Fn() -> C + Send + Sync + 'static,
     ) {
-        self.checks.push(Arc::new(move |_| Box::new(new())));
+        self.checks.push(Arc::new(move |_| Box::new(Typed(new(), PhantomData))));
     }
 
-    pub(crate) fn add_always(&mut self, name: &'static str, holds: Condition<P>) {
-        self.add_check(move || Always { name, holds: Arc::clone(&holds) });
+    pub(crate) fn add_always(&mut self, name: &'static str, holds: Condition) {
+        self.checks.push(Arc::new(move |_| Box::new(Always { name, holds: Arc::clone(&holds) })));
     }
 
     pub(crate) fn add_whenever<W: 'static>(
         &mut self,
         name: &'static str,
         within: Duration,
-        event: impl Fn(&Happening<'_>, &Cluster<P>) -> Option<W> + Send + Sync + 'static,
-        holds: impl Fn(&W, &Cluster<P>) -> bool + Send + Sync + 'static,
+        event: impl Fn(&Happening<'_>, &Cluster<Untyped>) -> Option<W> + Send + Sync + 'static,
+        holds: impl Fn(&W, &Cluster<Untyped>) -> bool + Send + Sync + 'static,
     ) {
         let event = Arc::new(event);
         let holds = Arc::new(holds);
@@ -156,17 +157,17 @@ impl<P: Process + 'static> Options<P> {
         }));
     }
 
-    pub(crate) fn add_finally(&mut self, name: &'static str, holds: Condition<P>) {
+    pub(crate) fn add_finally(&mut self, name: &'static str, holds: Condition) {
         self.finally.push((name, Liveness::Finally, Arc::new(move |_| Arc::clone(&holds))));
     }
 
     pub(crate) fn add_progress(
         &mut self,
         name: &'static str,
-        count: impl Fn(&Cluster<P>) -> u64 + Send + Sync + 'static,
+        count: impl Fn(&Cluster<Untyped>) -> u64 + Send + Sync + 'static,
     ) {
         let count = Arc::new(count);
-        let new = move |healed: &Cluster<P>| -> Condition<P> {
+        let new = move |healed: &Cluster<Untyped>| -> Condition {
             let before = count(healed);
             let count = Arc::clone(&count);
             Arc::new(move |cluster| without_message(count(cluster) > before))

@@ -1,6 +1,7 @@
 //! The checks that implement a test's safety and response properties.
 
 use core::cell::Cell;
+use core::marker::PhantomData;
 use core::time::Duration;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -8,11 +9,11 @@ use std::sync::Arc;
 use bruit_core::Time;
 
 use crate::kernel::{Check, Cluster, Happening, Violation};
-use crate::process::Process;
+use crate::process::Untyped;
 use crate::timeline::{self, Detail};
 
 /// A condition, which fails with a message. The message is empty if the user has given none.
-pub(crate) type Condition<P> = Arc<dyn Fn(&Cluster<P>) -> Result<(), String> + Send + Sync>;
+pub(crate) type Condition = Arc<dyn Fn(&Cluster<Untyped>) -> Result<(), String> + Send + Sync>;
 
 /// Converts the result of a condition that has no message.
 pub(crate) const fn without_message(holds: bool) -> Result<(), String> {
@@ -29,14 +30,31 @@ pub(super) struct Healing {
     pub(super) awaited: Rc<Cell<usize>>,
 }
 
-/// A safety property, which must hold after every input.
-pub(super) struct Always<P> {
-    pub(super) name: &'static str,
-    pub(super) holds: Condition<P>,
+/// A check of processes of the type `P`.
+pub(super) struct Typed<P, C>(pub(super) C, pub(super) PhantomData<fn() -> P>);
+
+impl<P, C: Check<Cluster<P>>> Check<Cluster<Untyped>> for Typed<P, C> {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Untyped>) -> Result<(), Violation> {
+        self.0.observe(happening, cluster.typed())
+    }
+
+    fn needs_routine(&self, until: Time) -> bool {
+        self.0.needs_routine(until)
+    }
+
+    fn conclude(&mut self, cluster: &Cluster<Untyped>) -> Result<(), Violation> {
+        self.0.conclude(cluster.typed())
+    }
 }
 
-impl<P: Process> Check<Cluster<P>> for Always<P> {
-    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
+/// A safety property, which must hold after every input.
+pub(super) struct Always {
+    pub(super) name: &'static str,
+    pub(super) holds: Condition,
+}
+
+impl Check<Cluster<Untyped>> for Always {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Untyped>) -> Result<(), Violation> {
         let Happening::Handled { node } = happening else { return Ok(()) };
         (self.holds)(cluster).map_err(|message| {
             let text = if message.is_empty() { "the condition is false".to_owned() } else { message };
@@ -45,15 +63,15 @@ impl<P: Process> Check<Cluster<P>> for Always<P> {
     }
 }
 
-type Event<P, W> = Arc<dyn Fn(&Happening<'_>, &Cluster<P>) -> Option<W> + Send + Sync>;
-type Holds<P, W> = Arc<dyn Fn(&W, &Cluster<P>) -> bool + Send + Sync>;
+type Event<W> = Arc<dyn Fn(&Happening<'_>, &Cluster<Untyped>) -> Option<W> + Send + Sync>;
+type Holds<W> = Arc<dyn Fn(&W, &Cluster<Untyped>) -> bool + Send + Sync>;
 
 /// A condition that must become true within a time limit after each triggering event.
-pub(super) struct Whenever<P, W> {
+pub(super) struct Whenever<W> {
     pub(super) name: &'static str,
     pub(super) within: Duration,
-    pub(super) event: Event<P, W>,
-    pub(super) holds: Holds<P, W>,
+    pub(super) event: Event<W>,
+    pub(super) holds: Holds<W>,
     pub(super) healing: Healing,
     pub(super) awaited: Vec<Trigger<W>>,
 }
@@ -76,8 +94,8 @@ impl<W> Trigger<W> {
     }
 }
 
-impl<P: Process, W> Check<Cluster<P>> for Whenever<P, W> {
-    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
+impl<W> Check<Cluster<Untyped>> for Whenever<W> {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Untyped>) -> Result<(), Violation> {
         let now = cluster.now();
         if let Some(value) = (self.event)(happening, cluster) {
             self.awaited.push(Trigger {

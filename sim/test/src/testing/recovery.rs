@@ -3,7 +3,6 @@
 //! A rehearsal without faults never runs that code.
 
 use core::cell::RefCell;
-use core::fmt;
 use core::time::Duration;
 use std::rc::Rc;
 
@@ -15,7 +14,7 @@ use bruit_core::{Notice, Time};
 use super::steps::{Step, Steps};
 use crate::base::{Index, Random};
 use crate::kernel::{Check, Cluster, Happening, Violation};
-use crate::process::Process;
+use crate::process::Untyped;
 
 /// How long after a restart or a takeover a member's steps count as its recovery.
 const RECOVERY_TIME: Duration = Duration::from_secs(1);
@@ -66,9 +65,9 @@ const fn is_takeover(notice: &Notice<'_>) -> bool {
     )
 }
 
-impl<P: Process + fmt::Debug> Check<Cluster<P>> for RecoverySteps {
+impl Check<Cluster<Untyped>> for RecoverySteps {
     #[expect(clippy::wildcard_enum_match_arm, reason = "few events begin an outage or a recovery")]
-    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Untyped>) -> Result<(), Violation> {
         let now = cluster.now();
         let mut times = self.times.borrow_mut();
         match *happening {

@@ -7,7 +7,7 @@ use bruit_core::Time;
 
 use crate::base::Index;
 use crate::kernel::{Check, Cluster, Happening, Violation};
-use crate::process::Process;
+use crate::process::Untyped;
 
 /// Clones share the recording.
 #[derive(Clone, Default)]
@@ -32,8 +32,8 @@ impl Requests {
     }
 }
 
-impl<P: Process> Check<Cluster<P>> for Requests {
-    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
+impl Check<Cluster<Untyped>> for Requests {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Untyped>) -> Result<(), Violation> {
         if let Happening::RegisterRequested { node, request } = *happening {
             let key = request.key.clone();
             let is_unfenced_write = request.is_write() && request.fence.is_none();

@@ -2,7 +2,6 @@
 //!
 //! The search uses all cores, but its result does not depend on the core count.
 
-use core::fmt;
 use core::ops::Range;
 use core::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, available_parallelism};
@@ -14,7 +13,6 @@ use super::summary::Situations;
 use crate::base::panics;
 use crate::faults::Plan;
 use crate::kernel::Violation;
-use crate::process::Process;
 
 /// A run that has failed.
 pub(super) struct Found {
@@ -44,7 +42,7 @@ struct Seeds {
     extra_end: AtomicU64,
 }
 
-impl<P: Process + fmt::Debug + 'static> Runner<'_, P> {
+impl Runner<'_> {
     /// Returns the failure of the lowest seed. An aimed run counts only if no seed fails by itself, and an
     /// extra run only if no other run fails. Neither thus changes how a test fails that would fail without
     /// them.

@@ -2,7 +2,6 @@
 
 use core::cell::RefCell;
 use core::fmt;
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use bruit_core::election::Leadership;
@@ -10,12 +9,13 @@ use bruit_core::locks::LockState;
 use bruit_core::registers::RegisterError;
 use bruit_core::requests::RequestFailure;
 use bruit_core::shards::ShardChange;
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Notice, Time};
 
 use crate::base::Index;
 use crate::faults::{Plan, lost_member};
 use crate::kernel::{Check, Cluster, Happening, Violation};
-use crate::process::Process;
+use crate::process::Untyped;
 
 /// Something that an application must handle, and that only some runs contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -113,9 +113,9 @@ pub struct Summary {
     extra_runs: u64,
     /// The most specific reason for which a seed has had no aimed runs.
     unaimed: Option<Unaimed>,
-    situations: BTreeMap<Situation, u64>,
-    features: BTreeSet<Feature>,
-    warnings: BTreeSet<String>,
+    situations: SortedMap<Situation, u64>,
+    features: SortedSet<Feature>,
+    warnings: SortedSet<String>,
 }
 
 impl Summary {
@@ -234,19 +234,19 @@ enum Resource {
 
 #[derive(Debug, Default)]
 struct Recording {
-    features: BTreeSet<Feature>,
-    situations: BTreeSet<Situation>,
+    features: SortedSet<Feature>,
+    situations: SortedSet<Situation>,
     /// The distinct holders of each resource since the first fault, with the current one last.
-    holders: BTreeMap<Resource, Vec<Index>>,
+    holders: SortedMap<Resource, Vec<Index>>,
     last_lock_holder: Option<Index>,
     /// Whether a member has stopped permanently. That is a fault, but no restart.
     has_departure: bool,
-    warnings: BTreeSet<String>,
+    warnings: SortedSet<String>,
 }
 
 impl Situations {
     /// Adds what only the plan and the end of the run show.
-    pub(super) fn finish(&self, plan: &Plan, warnings: BTreeSet<String>) {
+    pub(super) fn finish(&self, plan: &Plan, warnings: SortedSet<String>) {
         let mut run = self.0.borrow_mut();
         run.situations.extend(lost_member::of(plan).map(|_| Situation::LostMember));
         run.warnings = warnings;
@@ -258,9 +258,9 @@ impl Situations {
     }
 }
 
-impl<P: Process> Check<Cluster<P>> for Situations {
+impl Check<Cluster<Untyped>> for Situations {
     #[expect(clippy::wildcard_enum_match_arm, reason = "few events are situations")]
-    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<P>) -> Result<(), Violation> {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Untyped>) -> Result<(), Violation> {
         let mut run = self.0.borrow_mut();
         match *happening {
             Happening::Crashed { node } | Happening::Signalled { node }

@@ -1,21 +1,75 @@
-//! The plans and the processes of a test of an [`App`].
+//! The plans and the processes of a test of an [`App`](super::App).
+//!
+//! Nothing here is generic, so the simulator is compiled with this crate, and not with each test.
 
-use core::any::type_name;
 use core::time::Duration;
 use std::sync::Arc;
 
-use bruit_core::ElectionMode;
+use bruit_core::{Config, ElectionMode, Node, Notice};
 
 use super::final_states::FinalStates;
 use super::nodes::NodeSettings;
-use super::run::{Observers, Target};
-use super::{App, Hosted, Test};
+use super::options::Options;
+use super::run::{Observers, Runner, Target};
+use super::{DEPLOYMENT_FAULTS, FAULTS, Failure, Summary, failure};
 use crate::base::Index;
+use crate::faults::fuzzed::Scripts;
 use crate::faults::{Act, Kind, Plan, app};
-use crate::kernel::{Op, Sim};
+use crate::kernel::{Op, SharedState, Sim};
 use crate::process::resources::QUEUE_BYTES;
+use crate::process::{Process, Untyped};
 
-impl<A: App> Test<A> {
+type NewState = Arc<dyn Fn() -> SharedState + Send + Sync>;
+/// Creates an application, and combines it with a node and the notices that the node has already emitted.
+type NewProcess =
+    Arc<dyn Fn(&SharedState, Node, &Arc<Scripts>, &[Notice<'static>]) -> Box<dyn Process> + Send + Sync>;
+
+/// The settings of a test.
+#[derive(Clone)]
+pub(super) struct Setup {
+    pub(super) new_state: NewState,
+    pub(super) options: Options,
+    pub(super) config: Config,
+    pub(super) voters: u32,
+    pub(super) is_stressed: bool,
+    pub(super) link_kbit: u32,
+    pub(super) event_cost: Duration,
+}
+
+impl Setup {
+    pub(super) fn new(new_state: NewState) -> Self {
+        Self {
+            new_state,
+            options: Options::new(FAULTS.to_vec(), Some(Duration::ZERO)),
+            config: Config::lan("test"),
+            voters: 0,
+            is_stressed: false,
+            link_kbit: 0,
+            event_cost: Duration::ZERO,
+        }
+    }
+}
+
+pub(super) struct AppTest<'a> {
+    pub(super) setup: &'a Setup,
+    pub(super) app_type: &'static str,
+    pub(super) has_workload: bool,
+    pub(super) host: NewProcess,
+}
+
+impl AppTest<'_> {
+    pub(super) fn try_run(&self) -> Result<Summary, Box<Failure>> {
+        if let Some(text) = self.setup.options.unsupported_faults(&[&Kind::BASIC, DEPLOYMENT_FAULTS].concat())
+        {
+            failure::warn(&text);
+        }
+        self.runner().try_run()
+    }
+
+    pub(super) fn runner(&self) -> Runner<'_> {
+        Runner { options: &self.setup.options, target: self }
+    }
+
     /// Limits the clock drift, the links and the CPUs of a plan as the test requires.
     pub(super) fn apply_host_limits(&self, plan: &mut Plan) {
         if self.may_use_leases() {
@@ -23,62 +77,62 @@ impl<A: App> Test<A> {
         }
 
         for node in (0..plan.nodes).map(Index) {
-            if self.link_kbit > 0 {
-                let op = Op::LinkRate { node, kbit: self.link_kbit, queue_bytes: QUEUE_BYTES };
+            if self.setup.link_kbit > 0 {
+                let op = Op::LinkRate { node, kbit: self.setup.link_kbit, queue_bytes: QUEUE_BYTES };
                 plan.acts.insert(0, Act { at: Duration::ZERO, op });
             }
-            if !self.event_cost.is_zero() {
-                let op = Op::EventCost { node, cost: self.event_cost };
+            if !self.setup.event_cost.is_zero() {
+                let op = Op::EventCost { node, cost: self.setup.event_cost };
                 plan.acts.insert(0, Act { at: Duration::ZERO, op });
             }
         }
     }
 }
 
-impl<A: App> Target<Hosted<A>> for Test<A> {
+impl Target for AppTest<'_> {
     fn plan(&self, seed: u64) -> Plan {
         let mut plan =
-            app::generate(seed, &self.options.nodes, &self.options.faults, self.workload.is_some());
-        plan.broadcast = self.config.broadcast.clone();
-        if self.is_stressed {
-            app::stress(&mut plan, &self.config, self.options.faults.contains(&Kind::Pauses));
+            app::generate(seed, &self.setup.options.nodes, &self.setup.options.faults, self.has_workload);
+        plan.broadcast = self.setup.config.broadcast.clone();
+        if self.setup.is_stressed {
+            app::stress(&mut plan, &self.setup.config, self.setup.options.faults.contains(&Kind::Pauses));
         }
-        if self.options.is_aged {
-            app::age(&mut plan, self.workload.is_some());
+        if self.setup.options.is_aged {
+            app::age(&mut plan, self.has_workload);
         }
 
         self.apply_host_limits(&mut plan);
         plan
     }
 
-    fn simulation(&self, plan: &Plan) -> Sim<Hosted<A>> {
-        let state = (self.new_state)();
+    fn simulation(&self, plan: &Plan) -> Sim<Untyped> {
+        let state = (self.setup.new_state)();
         let shared = state.clone();
-        let Self { new, workload, .. } = self.clone();
-        let host = move |node| Hosted::new(new(&state), node).with(workload.clone(), Arc::default());
+        let (new, scripts) = (Arc::clone(&self.host), Arc::default());
+        let host = move |node| new(&state, node, &scripts, &[]);
 
-        let mut sim = NodeSettings::new(self, plan).simulation(plan.seed, host);
+        let mut sim = NodeSettings::new(self.setup, plan).simulation(plan.seed, host);
         sim.share(shared);
         sim
     }
 
     fn may_use_leases(&self) -> bool {
-        self.voters > 0 || self.config.election.mode == ElectionMode::Lease
+        self.setup.voters > 0 || self.setup.config.election.mode == ElectionMode::Lease
     }
 
     fn has_workload(&self) -> bool {
-        self.workload.is_some()
+        self.has_workload
     }
 
     fn nondeterminism_message(&self) -> String {
         format!(
             "{} is not deterministic: two runs of this seed differ. Look for HashMap iteration order, the \
              wall clock, threads, or random numbers that do not come from `Context::random`",
-            type_name::<A>()
+            self.app_type
         )
     }
 
-    fn recorders(&self, final_states: &FinalStates) -> Observers<Hosted<A>> {
+    fn recorders(&self, final_states: &FinalStates) -> Observers {
         vec![Box::new(final_states.clone())]
     }
 }

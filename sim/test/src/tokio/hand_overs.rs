@@ -3,18 +3,18 @@
 //! Such a service is safe, so no property fails. But each of its deployments pauses those shards.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bruit_core::shards::ShardChange;
+use bruit_core::sorted::SortedMap;
 use bruit_core::text::quoted;
 use bruit_core::{Notice, Time};
 
-use super::process::Service;
 use super::warnings::Warnings;
 use crate::base::Index;
 use crate::kernel::{Check, Cluster, Happening, Violation};
 use crate::network::{DropReason, Fate};
+use crate::process::Untyped;
 
 /// The time that a task has to return. Earlier faults can end its shard sooner than that.
 const RETURN_TIME: Duration = Duration::from_secs(1);
@@ -23,15 +23,15 @@ pub(super) struct HandOvers {
     seed: u64,
     warnings: Arc<Warnings>,
     /// The time at which each shard was to be released, if no fault has been seen since then.
-    requested: BTreeMap<(Index, String, u16), Time>,
+    requested: SortedMap<(Index, String, u16), Time>,
 }
 
 impl HandOvers {
     pub(super) const fn new(seed: u64, warnings: Arc<Warnings>) -> Self {
-        Self { seed, warnings, requested: BTreeMap::new() }
+        Self { seed, warnings, requested: SortedMap::new() }
     }
 
-    fn on_change(&mut self, key: (Index, String, u16), change: ShardChange, cluster: &Cluster<Service>) {
+    fn on_change(&mut self, key: (Index, String, u16), change: ShardChange, cluster: &Cluster<Untyped>) {
         let requested = self.requested.remove(&key);
         let is_undisturbed = cluster.running().count() == cluster.len();
 
@@ -57,9 +57,9 @@ impl HandOvers {
     }
 }
 
-impl Check<Cluster<Service>> for HandOvers {
+impl Check<Cluster<Untyped>> for HandOvers {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other events do not delay a hand-over")]
-    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Service>) -> Result<(), Violation> {
+    fn observe(&mut self, happening: &Happening<'_>, cluster: &Cluster<Untyped>) -> Result<(), Violation> {
         match happening {
             Happening::Notice { node, notice: Notice::Shard { set, shard, change } } => {
                 self.on_change((*node, set.to_string(), *shard), *change, cluster);

@@ -6,11 +6,11 @@
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use core::{fmt, iter, mem};
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use bruit::errors::Trouble;
 use bruit::internal::simulator::SimulatedNode;
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Action, Boot, Node, Slot, Time};
 
 use super::environment::HostSettings;
@@ -44,7 +44,7 @@ pub(super) struct World {
     pub(super) workload: Option<Workload>,
     pub(super) step: Arc<CurrentStep>,
     /// The port that each node has bound. The simulated network has only one port per host.
-    pub(super) ports: Mutex<BTreeMap<IpAddr, u16>>,
+    pub(super) ports: Mutex<SortedMap<IpAddr, u16>>,
     pub(super) settings: HostSettings,
     pub(super) warnings: Arc<Warnings>,
 }
@@ -318,6 +318,10 @@ impl Process for Service {
 
     fn node(&self) -> Option<&Node> {
         self.node.as_deref()
+    }
+
+    fn as_debug(&self) -> &dyn fmt::Debug {
+        self
     }
 
     fn on_shutdown_signal(&mut self, now: Time, io: &mut Io<'_>) {

@@ -14,6 +14,7 @@ use super::watchdog::Watchdog;
 use crate::faults::{Kind, Plan, app};
 use crate::kernel::{SharedState, Sim, Violation};
 use crate::network::Delay;
+use crate::process::Untyped;
 use crate::testing::options::Options;
 use crate::testing::run::{Runner, Target};
 use crate::testing::{DEPLOYMENT_FAULTS, FAULTS, Failure, Summary};
@@ -26,7 +27,7 @@ type NewState = Arc<dyn Fn() -> SharedState + Send + Sync>;
 
 #[derive(Clone)]
 pub(super) struct ServiceTest {
-    pub(super) options: Options<Service>,
+    pub(super) options: Options,
     pub(super) step_limit: Duration,
     pub(super) settings: HostSettings,
     pub(super) workload: Option<Workload>,
@@ -80,7 +81,7 @@ impl ServiceTest {
     }
 }
 
-impl Target<Service> for ServiceTest {
+impl Target for ServiceTest {
     fn plan(&self, seed: u64) -> Plan {
         let mut plan = app::generate(seed, &self.options.nodes, &self.options.faults, self.has_workload());
         app::adapt_to_locks(&mut plan);
@@ -93,7 +94,7 @@ impl Target<Service> for ServiceTest {
         plan
     }
 
-    fn simulation(&self, plan: &Plan) -> Sim<Service> {
+    fn simulation(&self, plan: &Plan) -> Sim<Untyped> {
         let state = (self.new_state)();
         let world = Arc::new(World {
             seed: plan.seed,
@@ -107,7 +108,11 @@ impl Target<Service> for ServiceTest {
             warnings: Arc::clone(&self.warnings),
         });
 
-        let mut sim = Sim::new(plan.seed, move |boot| Service::new(Arc::clone(&world), boot));
+        let mut sim = Sim::with_applier(
+            plan.seed,
+            Arc::new(move |boot, _| Box::new(Service::new(Arc::clone(&world), boot))),
+            Sim::apply,
+        );
         sim.share(state);
         sim.check(HandOvers::new(plan.seed, Arc::clone(&self.warnings)));
         sim.sends_commands = false;

@@ -1,14 +1,15 @@
 //! Collects the warnings of a test from all its runs.
 
-use std::collections::BTreeMap;
 use std::sync::Mutex;
+
+use bruit_core::sorted::SortedMap;
 
 use super::machine::lock;
 use crate::testing::failure::warn;
 
 /// The problems that fail no run. For each kind, it keeps the first warning of the lowest seed.
 #[derive(Debug, Default)]
-pub(super) struct Warnings(Mutex<BTreeMap<&'static str, (u64, String)>>);
+pub(super) struct Warnings(Mutex<SortedMap<&'static str, (u64, String)>>);
 
 impl Warnings {
     pub(super) fn add(&self, kind: &'static str, seed: u64, text: String) {

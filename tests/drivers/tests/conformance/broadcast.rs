@@ -141,7 +141,7 @@ pub(crate) fn a_broadcast_that_cannot_be_sent_is_rejected_with_the_reason(kinds:
     let long = Rejected::Oversized { what: Field::Payload, len: max + 1, max };
     assert_eq!(send("t", max + 1), Err(long));
     let topic = "t".repeat(limits::TOPIC_BYTES_MAX + 1);
-    assert!(matches!(send(&topic, 1), Err(Rejected::Oversized { what: Field::Topic, .. })));
+    std::assert_matches!(send(&topic, 1), Err(Rejected::Oversized { what: Field::Topic, .. }));
     send("t", max).expect("accepted");
 
     a.stop();
@@ -190,7 +190,7 @@ pub(crate) fn lagging_reader_catches_up_from_recent_broadcasts(kinds: [DriverKin
 
     let sent: BTreeSet<_> = (1..SENT).map(send).collect();
     until("all broadcasts are delivered", || b.stats().broadcasts_delivered == SENT as u64);
-    assert!(matches!(b.recv(TIMEOUT), Ok(DriverNotice::Lagged { missed }) if missed >= SENT as u64 - 5));
+    std::assert_matches!(b.recv(TIMEOUT), Ok(DriverNotice::Lagged { missed }) if missed >= SENT as u64 - 5);
 
     // `recent` is ordered newest first, so read until the last broadcast that was received.
     let recent = b.recent("t");

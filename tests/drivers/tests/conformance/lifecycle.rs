@@ -178,7 +178,7 @@ pub(crate) fn a_failed_start_reports_its_cause(kinds: [DriverKind; 3]) {
         |addr: &str, options| other.start_at(addr, "b", options).err().expect("the start fails");
 
     let error = start_error(&addr, Options::default());
-    assert!(matches!(error, StartError::Bind { .. }));
+    std::assert_matches!(error, StartError::Bind { .. });
     assert_eq!(error.to_string(), format!("cannot bind {addr}: the address is in use by another process"));
 
     let error = start_error("127.0.0.1", Options::default()).to_string();
@@ -258,8 +258,8 @@ pub(crate) fn a_slow_reader_is_told_that_it_missed_notices(kinds: [DriverKind; 3
     assert_eq!(a.leave(TIMEOUT), Ok(true));
 
     until("b has missed something", || b.driver_stats().notices_missed > 0);
-    assert!(matches!(a.recv(TIMEOUT), Ok(DriverNotice::Lagged { missed: 1.. })));
-    assert!(matches!(b.recv(TIMEOUT), Ok(DriverNotice::Lagged { missed: 1.. })));
+    std::assert_matches!(a.recv(TIMEOUT), Ok(DriverNotice::Lagged { missed: 1.. }));
+    std::assert_matches!(b.recv(TIMEOUT), Ok(DriverNotice::Lagged { missed: 1.. }));
 }
 
 pub(crate) fn panic_in_read_closure_does_not_stop_the_node(kinds: [DriverKind; 3]) {

@@ -175,7 +175,7 @@ pub(crate) fn unusable_multicast_group_fails_the_start(kinds: [DriverKind; 3]) {
         let assert_rejected = |group: &str, interface| {
             let options = in_group(group.parse().expect("an address"), interface);
             let error = kind.start_at("127.0.0.1:0", "a", options).err().expect("the start fails");
-            assert!(matches!(error, StartError::Multicast { .. }), "{error}");
+            std::assert_matches!(error, StartError::Multicast { .. }, "{error}");
             assert!(error.to_string().contains(group), "{error}");
         };
 

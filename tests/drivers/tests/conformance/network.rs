@@ -127,7 +127,7 @@ pub(crate) fn duplicate_id_is_detected_through_dns_seed(kinds: [DriverKind; 3]) 
         let mut second = kinds[2].start_with("b", Options { peers_file, ..Options::default() });
         second.join(seeds).expect("joins");
         wait(&mut second, "the first notice", |notice| {
-            assert!(matches!(notice, Notice::NameHeld { addr, .. } if *addr == b.local_addr()), "{notice:?}");
+            std::assert_matches!(notice, Notice::NameHeld { addr, .. } if *addr == b.local_addr());
             true
         });
         assert_eq!(second.status().phase, Phase::Waiting);

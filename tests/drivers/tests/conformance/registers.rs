@@ -215,7 +215,7 @@ fn only_the_latest_holder_of_a_lock_can_write_through_it() {
 
     for registers in [earlier, waiting] {
         let error = registers.put("k", "stale").expect_err("fenced");
-        assert!(matches!(error.kind(), RegisterErrorKind::Fenced { .. }), "{error}");
+        std::assert_matches!(error.kind(), RegisterErrorKind::Fenced { .. }, "{error}");
     }
     holder.registers().put("k", "current").expect("written");
 }

@@ -157,14 +157,12 @@ pub(crate) fn a_failed_request_tells_whether_it_may_have_been_handled(kinds: [Dr
     });
     let ask = |key| client.request(key, b"", TIMEOUT);
     assert_eq!(ask("fail"), Err(RequestError::Failed("no such account".to_owned())));
-    assert!(
-        matches!(ask("long"), Err(RequestError::Failed(reason)) if reason.starts_with("response too long"))
-    );
+    std::assert_matches!(ask("long"), Err(RequestError::Failed(reason)) if reason.starts_with("response too long"));
     assert_eq!(ask("drop"), Err(RequestError::Unknown));
 
     assert_eq!(client.request("k", &vec![0; REQUEST_BYTES_MAX - 1], TIMEOUT), Ok(b"k".to_vec()));
     let too_long = client.request("k", &vec![0; REQUEST_BYTES_MAX], TIMEOUT);
-    assert!(matches!(too_long, Err(RequestError::Rejected(Rejected::Oversized { .. }))), "{too_long:?}");
+    std::assert_matches!(too_long, Err(RequestError::Rejected(Rejected::Oversized { .. })));
     b.stop();
     assert_eq!(ask("k"), Err(RequestError::Rejected(Rejected::Stopped)));
 }

@@ -138,7 +138,7 @@ pub(crate) fn persisting_the_ids_of_delivered_broadcasts_requires_a_state_direct
     for kind in kinds {
         let options = Options { state_dir: None, ..settings(PersistSeen::BeforeDelivery, dir.path()) };
         let error = kind.start_at("127.0.0.1:0", "b", options).err().expect("the start fails");
-        assert!(matches!(error, StartError::NoStateDir), "{error}");
+        std::assert_matches!(error, StartError::NoStateDir, "{error}");
     }
 }
 

@@ -51,7 +51,7 @@ fn connect(node: &Node, bytes: &[u8]) -> TcpStream {
 pub(crate) fn assert_closed(mut stream: TcpStream) {
     stream.set_read_timeout(Some(TIMEOUT)).expect("set");
     let end = stream.read_to_end(&mut Vec::new()).map_err(|error| error.kind());
-    assert!(matches!(end, Ok(_) | Err(ErrorKind::ConnectionReset)), "{end:?}");
+    std::assert_matches!(end, Ok(_) | Err(ErrorKind::ConnectionReset));
 }
 
 fn forward(from: &TcpStream, to: &TcpStream) {
@@ -134,7 +134,7 @@ fn strangers_are_limited_and_disturb_no_member() {
         (0..140).map(|index| connect(&nodes[0], &b"\0\xff"[..index % 3])).collect();
     strangers[0].set_read_timeout(Some(Duration::from_secs(5))).expect("set");
     let end = strangers[0].read(&mut [0]).map_err(|error| error.kind());
-    assert!(matches!(end, Ok(0) | Err(ErrorKind::ConnectionReset)), "{end:?}");
+    std::assert_matches!(end, Ok(0) | Err(ErrorKind::ConnectionReset));
 
     put(&nodes[1], "colour", "red");
     until("the write replicates", || has(&nodes[0], "colour", "red"));

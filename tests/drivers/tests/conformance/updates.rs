@@ -220,11 +220,11 @@ fn an_update_ends_with_its_own_timeout_behind_a_stalled_one() {
     assert!(poll(&mut stalled).is_pending());
     let hurried = bruit.registers().within(Duration::from_millis(50));
     let error = host.handle.block_on(hurried.update("k", |_| "b")).expect_err("there is no leader");
-    assert!(matches!(error.kind(), RegisterErrorKind::Unavailable(_)), "{error}");
+    std::assert_matches!(error.kind(), RegisterErrorKind::Unavailable(_), "{error}");
     assert!(poll(&mut stalled).is_pending());
 
     node.stop();
-    assert!(matches!(poll(&mut stalled), Poll::Ready(Err(_))));
+    std::assert_matches!(poll(&mut stalled), Poll::Ready(Err(_)));
 }
 
 #[test]

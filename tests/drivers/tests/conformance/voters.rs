@@ -63,16 +63,13 @@ pub(crate) fn a_follower_changes_the_voters_through_the_leader(kinds: [DriverKin
         Node::Udp { bruit, .. } => bruit.admin().can_stop(Some(c.id())),
         Node::Tokio { bruit, host, .. } => host.handle.block_on(bruit.admin().can_stop(Some(c.id()))),
     };
-    assert!(
-        matches!(warnings.as_deref(), Ok([text]) if text.starts_with("registers unused")),
-        "{warnings:?}"
-    );
+    std::assert_matches!(warnings.as_deref(), Ok([text]) if text.starts_with("registers unused"), "{warnings:?}");
 
     let recovery = match &b {
         Node::Udp { bruit, .. } => bruit.admin().recover_majority(&[b.id()]),
         Node::Tokio { bruit, host, .. } => host.handle.block_on(bruit.admin().recover_majority(&[b.id()])),
     };
-    assert!(matches!(recovery.expect_err("all voters run").reason(), Some(Rejected::VoterAlive(_))));
+    std::assert_matches!(recovery.expect_err("all voters run").reason(), Some(Rejected::VoterAlive(_)));
 
     let remove = || match &b {
         Node::Udp { bruit, .. } => bruit.admin().remove_voter(c.id()),
@@ -93,7 +90,11 @@ pub(crate) fn a_voter_change_just_after_a_crash_is_refused(kinds: [DriverKind; 3
     b.stop();
     let result = change_once_committed(&a, &voters(&["a", "b"]));
     let error = result.expect_err("b does not respond");
-    assert!(matches!(error.reason(), Some(Rejected::AwaitingVoters | Rejected::TooFewVoters)), "{error:?}");
+    std::assert_matches!(
+        error.reason(),
+        Some(Rejected::AwaitingVoters | Rejected::TooFewVoters),
+        "{error:?}"
+    );
 }
 
 pub(crate) fn a_member_keeps_its_vote_if_the_removal_times_out(kinds: [DriverKind; 3]) {

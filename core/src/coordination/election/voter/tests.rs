@@ -8,7 +8,7 @@
 //! - A directory whose stand-in had another lease is next used by the process that has left it, which rejoins.
 //! - That process does not crash before the writes of its rejoin are complete.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -19,6 +19,7 @@ use crate::api::config::{ElectionConfig, ElectionMode};
 use crate::api::generation::Generation;
 use crate::base::id::{NodeId, Slot};
 use crate::base::rng::{Rng, Stream};
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::{Time, WallClock};
 use crate::coordination::election::acceptor::{Owner, VoteRequest};
 use crate::coordination::election::waits::SeenVoter;
@@ -137,7 +138,7 @@ impl Seat {
 struct Attempt {
     sent_at: Time,
     lease: Duration,
-    granted_by: BTreeSet<usize>,
+    granted_by: SortedSet<usize>,
 }
 
 struct World {
@@ -145,7 +146,7 @@ struct World {
     rng: Rng,
     now: Time,
     seats: [Seat; 3],
-    attempts: BTreeMap<u64, Attempt>,
+    attempts: SortedMap<u64, Attempt>,
     delayed: Vec<(usize, IncomingRequest)>,
     leases_granted: usize,
 }
@@ -162,7 +163,7 @@ impl World {
             Seat { own, left_at: None, stand_in: None }
         });
 
-        let (rng, attempts) = (Rng::new(bytes, Stream::Election), BTreeMap::new());
+        let (rng, attempts) = (Rng::new(bytes, Stream::Election), SortedMap::new());
         Self { seed, rng, now: Time::ZERO, seats, attempts, delayed: Vec::new(), leases_granted: 0 }
     }
 
@@ -308,7 +309,7 @@ impl World {
         let vote_request = VoteRequest { step, ticket, round: process.round, ended: 0, term: None };
         let request = IncomingRequest { from: None, owner: process.owner, vote_request, is_forwarded: false };
         let attempt =
-            Attempt { sent_at: self.now, lease: process.settings.lease, granted_by: BTreeSet::new() };
+            Attempt { sent_at: self.now, lease: process.settings.lease, granted_by: SortedSet::new() };
         self.attempts.insert(ticket, attempt);
 
         for seat in 0..3 {

@@ -206,7 +206,7 @@ fn stop_check_passes_without_creating_the_registers() {
     let AdminResponse::SafeToStop { warnings } = cluster.run(AdminOp::CheckStop(None)) else {
         panic!("no verdict")
     };
-    assert!(matches!(&warnings[..], [text] if text.contains("needs all voters")), "{warnings:?}");
+    core::assert_matches!(&warnings[..], [text] if text.contains("needs all voters"));
     assert!(!cluster.lan.nodes[&3].registers().is_in_use());
     assert!(cluster.failure(AdminOp::CheckStop(Some(NodeId(9)))).contains("not a known member"));
 }

@@ -1,11 +1,11 @@
 //! Members that compete for one key (rule I15).
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use super::Cluster;
 use crate::api::action::Notice;
 use crate::api::command::{Command, Expect};
+use crate::base::sorted::SortedMap;
 use crate::coordination::registers::{RegisterRequest, RegisterResponse};
 
 // Rule I15.
@@ -17,7 +17,7 @@ fn distant_members_win_compare_and_sets_beside_the_leader() {
     cluster.lan.notices.clear();
 
     // Each member repeats a read and a compare-and-set without a pause. Member 3 leads.
-    let mut wins = BTreeMap::from([(1, 0), (3, 0), (4, 0)]);
+    let mut wins = SortedMap::from([(1, 0), (3, 0), (4, 0)]);
     for member in wins.keys() {
         cluster.submit(*member, Command::Register(RegisterRequest::get("key")));
     }

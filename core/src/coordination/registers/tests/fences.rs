@@ -249,7 +249,7 @@ fn fenced_holder_loses_its_lock_and_gets_a_usable_token() {
     let token = cluster.acquire(4, "long");
     cluster.evict_fences();
 
-    assert!(matches!(cluster.request(fenced_put("long", token)), Err(RegisterError::Fenced { .. })));
+    core::assert_matches!(cluster.request(fenced_put("long", token)), Err(RegisterError::Fenced { .. }));
     assert_eq!(cluster.token(4, "long"), None);
     let token = cluster.acquire(4, "long");
     assert!(cluster.request(fenced_put("long", token)).is_ok());

@@ -2,12 +2,12 @@
 //!
 //! Each write has a unique value, and versions order the writes, so no search is needed.
 
-use std::collections::BTreeMap;
 use std::vec::Vec;
 
 use super::RegisterResult;
 use crate::api::command::Expect;
 use crate::base::id::Version;
+use crate::base::sorted::SortedMap;
 use crate::coordination::registers::{RegisterError, RegisterOp, RegisterRequest, RegisterResponse};
 
 /// A request and its result. `start` and `end` are positions in the order of all events.
@@ -58,8 +58,8 @@ pub(super) fn assert_linearizable(calls: &[&Call]) {
 }
 
 /// Returns the version of each value that was read or acknowledged.
-fn versions_by_value<'a>(calls: &[&'a Call]) -> BTreeMap<&'a Vec<u8>, Version> {
-    let mut versions = BTreeMap::new();
+fn versions_by_value<'a>(calls: &[&'a Call]) -> SortedMap<&'a Vec<u8>, Version> {
+    let mut versions = SortedMap::new();
     for call in calls {
         let (value, version) = match (&call.request.op, &call.result) {
             (RegisterOp::Put(value), Ok(RegisterResponse::Written(version))) => (value, *version),
@@ -72,8 +72,9 @@ fn versions_by_value<'a>(calls: &[&'a Call]) -> BTreeMap<&'a Vec<u8>, Version> {
 }
 
 fn assert_write_may_have_version(write: &Call, version: Version, observations: &[(&Call, Version)]) {
-    assert!(
-        matches!(write.result, Ok(_) | Err(RegisterError::Unknown)),
+    core::assert_matches!(
+        write.result,
+        Ok(_) | Err(RegisterError::Unknown),
         "a failed write is visible: {write:?}"
     );
 

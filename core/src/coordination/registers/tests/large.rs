@@ -57,7 +57,7 @@ fn failed_condition_or_quota_changes_nothing() {
     assert_eq!(cluster.lan.nodes[&4].registers().failed_key(id), Some("key"));
 
     let excess = cluster.request(RegisterRequest::write(["a", "b"].map(|key| Write::put(key, [0; 1_000]))));
-    assert!(matches!(excess, Err(RegisterError::Rejected(Rejected::OverQuota { .. }))), "{excess:?}");
+    core::assert_matches!(excess, Err(RegisterError::Rejected(Rejected::OverQuota { .. })));
     assert_eq!(keys(&mut cluster, RegisterRequest::list("")), ["key"]);
 }
 

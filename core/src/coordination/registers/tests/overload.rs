@@ -1,7 +1,6 @@
 //! More requests than one round holds (rules I5 and I14).
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::string::ToString as _;
 use std::vec::Vec;
 use std::{format, vec};
@@ -12,6 +11,7 @@ use crate::api::action::Notice;
 use crate::api::command::{Answer, Command};
 use crate::base::id::NodeId;
 use crate::base::limits::{REGISTER_CAPACITY_MAX, REGISTER_REQUESTS_MAX};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::coordination::registers::codec::Codec as _;
 use crate::coordination::registers::env::{Limits, Output};
@@ -34,7 +34,7 @@ struct Writers {
     within: Duration,
     /// The member and the number of each task that waits for room.
     idle: Vec<(u64, usize)>,
-    running: BTreeMap<(u64, RequestId), usize>,
+    running: SortedMap<(u64, RequestId), usize>,
 }
 
 impl Writers {
@@ -46,7 +46,7 @@ impl Writers {
         cluster.lan.notices.clear();
 
         let idle = members.iter().copied().cycle().zip(0..tasks).collect();
-        Self { cluster, bytes, within, idle, running: BTreeMap::new() }
+        Self { cluster, bytes, within, idle, running: SortedMap::new() }
     }
 
     /// Returns the results of this time.

@@ -4,7 +4,6 @@
 
 use core::ops::Range;
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 use std::string::{String, ToString};
 use std::vec::Vec;
 use std::{format, vec};
@@ -18,6 +17,7 @@ use crate::api::write::Write;
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::REGISTER_REQUESTS_MAX;
 use crate::base::rng::{Rng, Stream};
+use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::Time;
 use crate::coordination::registers::codec::Codec as _;
 use crate::coordination::registers::env::{Directory, Env, Limits, Output};
@@ -50,7 +50,7 @@ enum Event {
 struct ClusterView {
     leader: Option<(NodeId, u64)>,
     voters: Vec<NodeId>,
-    boots: BTreeMap<NodeId, u64>,
+    boots: SortedMap<NodeId, u64>,
 }
 
 impl Directory for ClusterView {
@@ -101,8 +101,8 @@ struct World {
     rng: Rng,
     now: Time,
     event_count: u64,
-    events: BTreeMap<(Time, u64), (NodeId, Event)>,
-    hosts: BTreeMap<NodeId, Host>,
+    events: SortedMap<(Time, u64), (NodeId, Event)>,
+    hosts: SortedMap<NodeId, Host>,
     current_view: ClusterView,
     settings: RegistersConfig,
     limits: Limits,
@@ -111,7 +111,7 @@ struct World {
     /// The member whose writes each take 400 ms.
     slow_disk: Option<NodeId>,
     /// The calls, by boot number and sequence number.
-    calls: BTreeMap<(u64, u64), Call>,
+    calls: SortedMap<(u64, u64), Call>,
     /// The member whose disk has lost data, until the member is admitted again.
     damaged: Option<NodeId>,
     /// The replica sets that the leader with the highest ballot has committed.
@@ -124,12 +124,12 @@ impl World {
         let mut world = Self {
             now: Time::ZERO,
             event_count: 0,
-            events: BTreeMap::new(),
-            hosts: BTreeMap::new(),
+            events: SortedMap::new(),
+            hosts: SortedMap::new(),
             current_view: ClusterView {
                 leader: Some((NodeId(0), 1)),
                 voters: MEMBERS[..3].to_vec(),
-                boots: BTreeMap::new(),
+                boots: SortedMap::new(),
             },
             settings: RegistersConfig { trust_disk: seed.is_multiple_of(2), ..RegistersConfig::default() },
             limits: if rng.below(2) == 0 {
@@ -138,7 +138,7 @@ impl World {
                 Limits { fences: KEYS + 1, ..Limits::TINY }
             },
             fault_percent: rng.below(15),
-            calls: BTreeMap::new(),
+            calls: SortedMap::new(),
             damaged: None,
             slow_disk: None,
             committed_sets: Default::default(),
@@ -324,11 +324,11 @@ impl World {
         let key = self.rng.below(KEYS).to_string();
         let value = format!("{} ", self.rng.next_u64())
             .repeat(1 + self.rng.below(25) * if self.rng.below(8) == 0 { 6 } else { 1 });
-        let calls = self.calls.values().filter(|call| call.request.key == key);
 
         let mut request = match self.rng.below(4) {
             0 => RegisterRequest::put(&key, value),
             1 => {
+                let calls = self.calls.values().filter(|call| call.request.key == key);
                 let latest = calls.filter_map(Call::observed_version).max().unwrap_or_default();
                 RegisterRequest::put(&key, value).expect(Expect::Version(latest))
             }
@@ -463,7 +463,7 @@ impl World {
         }
         self.run(2_000);
 
-        let running: BTreeSet<u64> = self.current_view.boots.values().copied().collect();
+        let running: SortedSet<u64> = self.current_view.boots.values().copied().collect();
         for call in self.calls.values().filter(|call| running.contains(&call.boot)) {
             assert!(
                 call.end < u64::MAX && (call.start <= before || call.result.is_ok()),
@@ -521,7 +521,7 @@ fn assert_whole(rows: &[(String, Register)]) {
 
 /// Asserts that each value of [`GROUP`] has one version, in all results (rule I8).
 fn assert_no_group_write_is_repeated(world: &World) {
-    let mut versions = BTreeMap::new();
+    let mut versions = SortedMap::new();
     for call in world.calls.values().filter(|call| matches!(call.request.key.as_str(), "" | GROUP)) {
         let seen = match &call.result {
             Ok(RegisterResponse::Written(version)) => {

@@ -203,5 +203,5 @@ fn long_write_is_rejected_for_an_outdated_voter_that_becomes_known_after_its_sub
 
     let rejected = Err(Rejected::OutdatedVoter(NodeId(3)).into());
     assert_eq!(out.notices, [Notice::Register { id: super::RequestId(1), result: rejected }]);
-    assert!(matches!(out.messages[..], [(LEADER, Message::Request { seq: 2, .. }, _)]));
+    core::assert_matches!(out.messages[..], [(LEADER, Message::Request { seq: 2, .. }, _)]);
 }

@@ -45,7 +45,7 @@ fn abandoned_writes_are_withdrawn_if_they_are_unsent_or_lost() {
     cluster.lan.notices.clear();
     cluster.lan.side.insert(4, 1);
     assert_eq!(cluster.execute(4, put_within("sent", 50)), Err(RegisterError::Unknown));
-    assert!(matches!(cluster.execute(4, put_within("unsent", 50)), Err(RegisterError::Unavailable(_))));
+    core::assert_matches!(cluster.execute(4, put_within("unsent", 50)), Err(RegisterError::Unavailable(_)));
 
     cluster.lan.notices.clear();
     cluster.lan.side.clear();

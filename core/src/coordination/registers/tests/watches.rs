@@ -77,7 +77,10 @@ fn repeated_command_reports_again_and_takes_no_further_room() {
         cluster.lan.command(4, Command::WatchRegisters(format!("{number}")));
     }
     cluster.lan.command(4, Command::WatchRegisters("k".into()));
-    assert!(matches!(cluster.lan.refused(4, Command::WatchRegisters("x".into())), Rejected::TooMany { .. }));
+    core::assert_matches!(
+        cluster.lan.refused(4, Command::WatchRegisters("x".into())),
+        Rejected::TooMany { .. }
+    );
 
     cluster.lan.run(2_000);
     assert_eq!(items(&mut cluster).len(), REGISTER_WATCHES_MAX);

@@ -1,16 +1,16 @@
 //! The receiving half of a channel: it accepts each piece once, and reassembles long messages.
 
 use alloc::borrow::Cow;
-use alloc::collections::btree_map::Entry;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::deadlines::soonest;
 use crate::base::limits::{FRAGMENT_BYTES, QUERY_TIME_MAX};
+use crate::base::sorted::{Entry, SortedMap};
 use crate::base::time::Time;
 use crate::coordination::requests::budget;
 use crate::coordination::requests::message::HEAD_BYTES;
@@ -31,7 +31,8 @@ pub(in crate::coordination::requests) struct Delivery<'a> {
 }
 
 /// The numbers of the pieces that were accepted, or that the sender has given up.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct PieceSet {
     /// All lower numbers are in the set, and this one is not.
     below: u64,
@@ -78,7 +79,8 @@ impl PieceSet {
 }
 
 /// A message of which some fragments have arrived.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Partial {
     /// Room for the whole message, or only for its head.
     bytes: Vec<u8>,
@@ -104,11 +106,12 @@ impl Partial {
     }
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Inbound {
     accepted: PieceSet,
     /// The partial messages, by the number of their first piece.
-    partials: BTreeMap<u64, Partial>,
+    partials: SortedMap<u64, Partial>,
     /// Their cost in total.
     pub(super) partial_bytes: usize,
     /// No partial message expires earlier.
@@ -245,18 +248,18 @@ fn start_partial(count: u8, deadline: Time, held: usize, limit: usize) -> Option
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
 
     use proptest::prelude::*;
 
     use super::*;
+    use crate::base::sorted::SortedSet;
 
     proptest! {
         #[test]
         #[ignore = "long"]
         fn piece_set_agrees_with_a_plain_set(steps in prop::collection::vec((any::<bool>(), 0_u64..300), 0..200)) {
             let mut set = PieceSet::default();
-            let mut plain = BTreeSet::new();
+            let mut plain = SortedSet::new();
 
             for (is_floor, number) in steps {
                 if is_floor && number % 8 == 0 {

@@ -8,7 +8,7 @@ fn after_response(config: &Config, bytes: usize) -> Cluster {
     let mut cluster = Cluster::with(config);
     assert!(cluster.call(SENDER, pattern(bytes)).is_ok());
     cluster.run(10);
-    Cluster { echoes: false, results: BTreeMap::new(), ..cluster }
+    Cluster { echoes: false, results: SortedMap::new(), ..cluster }
 }
 
 /// Takes all that the node offers, and then responds to all of it.

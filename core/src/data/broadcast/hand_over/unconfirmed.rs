@@ -1,10 +1,9 @@
 //! The messages that a member must hand over before it leaves (rule C20).
 
-use alloc::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 use crate::data::broadcast::log::Log;
 use crate::data::broadcast::log::seen::Ranges;
 use crate::wire::Run;
@@ -14,8 +13,9 @@ pub(super) type EpochId = (NodeId, u64);
 
 /// The local messages that no other member is known to have, and those that this member has confirmed to a
 /// leaving one. No entry is empty.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(in crate::data::broadcast) struct Unconfirmed(BTreeMap<EpochId, Ranges>);
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
+pub(in crate::data::broadcast) struct Unconfirmed(SortedMap<EpochId, Ranges>);
 
 impl Unconfirmed {
     pub(super) fn is_empty(&self) -> bool {

@@ -4,7 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
 use crate::base::limits::{FRAGMENT_BYTES, FRAGMENTS_MAX, REASSEMBLIES_MAX};
@@ -17,12 +17,14 @@ use crate::wire::{Fragment, Payload};
 ///
 /// At most [`REASSEMBLIES_MAX`] are kept, within [`incomplete::bytes_max`]. Fragments of further items are
 /// dropped unless a stale item can be evicted, so that some items complete even if many arrive concurrently.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::data::broadcast) struct Reassembly {
     oldest_first: VecDeque<PartialItem>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct PartialItem {
     id: Payload,
     /// The number of fragments that the item has.

@@ -1,12 +1,13 @@
 //! Store payloads in the log. The relay delivers them like messages, but high-water marks do not count them,
 //! repair does not request them, and they are dropped after a few seconds.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::cache::{Cache, Handle, NewMessage};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::wire::StoreWrite;
 
@@ -14,9 +15,10 @@ use crate::wire::StoreWrite;
 const RETENTION: Duration = Duration::from_secs(30);
 
 /// The store payloads whose bytes are in the cache.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::data::broadcast) struct StorePayloads {
-    handles: BTreeMap<StoreWrite, Handle>,
+    handles: SortedMap<StoreWrite, Handle>,
     oldest_first: VecDeque<(Time, StoreWrite)>,
 }
 

@@ -5,7 +5,7 @@
 
 use alloc::collections::VecDeque;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::transmission::Transmission;
 use crate::base::id::NodeId;
@@ -19,7 +19,8 @@ use crate::wire::Message;
 const LOSSES_MAX: u8 = 3;
 
 /// Some fragments of the transmission with this number, or 0 for a repair.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Part {
     pub(super) number: u64,
     pub(super) fragments: Transmission,
@@ -27,7 +28,8 @@ pub(super) struct Part {
 }
 
 /// The congestion window bounds both lists, because lost parts are sent before new ones.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Repeats {
     /// The parts in flight, each with the number of its record in the path.
     in_flight: VecDeque<(u64, Part)>,

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
 use crate::base::limits::FRAGMENT_BYTES;
@@ -17,7 +17,8 @@ use crate::wire::{
 };
 
 /// A message that waits to be sent to one member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::data::broadcast) struct Transmission {
     /// The cache handle of the payload, which may be evicted while the transmission is queued.
     pub(in crate::data::broadcast) handle: Handle,
@@ -42,7 +43,8 @@ impl TransferPath {
 }
 
 /// The register messages of one datagram of a transfer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) struct TransferBatch {
     /// The origin of the sender's generation.
     pub(crate) origin: u64,
@@ -50,7 +52,8 @@ pub(crate) struct TransferBatch {
 }
 
 /// A message that passes through the congestion window, but is not cached or repeated.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::data::broadcast) enum Transfer {
     Registers(TransferBatch),
     /// An encoded anti-entropy message of the KV store.

@@ -4,7 +4,7 @@ use alloc::collections::BinaryHeap;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::collections::Lookup;
 use crate::base::id::NodeId;
@@ -15,7 +15,8 @@ use crate::wire::RingArc;
 const HASH_KEY: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// A range of the member ring (an arc) to which another member, the delegate, must forward a message.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Child {
     /// The slab index of the forward task.
     pub(super) task: u32,
@@ -46,7 +47,8 @@ pub(super) struct Child {
 }
 
 /// All parts of forward tasks that this node has delegated, by tag.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Children {
     open: Lookup<u32, Child>,
     /// The deadlines. Entries of removed or rescheduled children are dropped lazily.

@@ -1,13 +1,13 @@
 //! Link statistics for each member: round-trip time, loss rate and silence (rule C10).
 
-use alloc::collections::BTreeSet;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
 use crate::base::response_limit::{Allowance, ResponseLimit};
 use crate::base::round_trip::RoundTrip;
+use crate::base::sorted::SortedSet;
 use crate::base::time::Time;
 use crate::data::broadcast::by_member::ByMember;
 
@@ -25,19 +25,21 @@ const LOSS_WINDOW: u16 = 64;
 const LAGGING_FOR: Duration = Duration::from_secs(60);
 
 /// The links to all members that this node has sent to.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::data::broadcast) struct Links {
     links: ByMember<Link>,
     /// The members that failed to acknowledge and have sent nothing since.
-    silent: BTreeSet<NodeId>,
+    silent: SortedSet<NodeId>,
     /// The members that have rejected the last broadcast.
-    full: BTreeSet<NodeId>,
+    full: SortedSet<NodeId>,
     responses: ResponseLimit,
     /// No member is lagging after this time, which saves lookups.
     lagging_until: Time,
 }
 
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Link {
     round_trip: RoundTrip,
     /// The recent retransmission rate, in units of 1/65 536.

@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::time::Time;
 
@@ -27,7 +27,8 @@ pub(super) enum Outcome {
 }
 
 /// The times of the first and the last failure of the current series.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct FailureStreak(Option<(Time, Time)>);
 
 impl FailureStreak {

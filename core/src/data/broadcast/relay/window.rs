@@ -3,12 +3,13 @@
 //! The congestion windows protect the network. This window only keeps the send queues in front of them short,
 //! so that a new message or write does not wait behind a long backlog there.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use core::ops::Range;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Time, nanos};
 
 const SIZE_INITIAL: usize = 64 << 10;
@@ -25,7 +26,8 @@ pub(super) const LATE_GRACE: Duration = Duration::from_millis(250);
 pub(super) const LATE_GRACE_MAX: Duration = Duration::from_secs(2);
 
 /// The send window, which limits the bytes of local messages that are being relayed.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::data::broadcast) struct Window {
     size: usize,
     used: usize,
@@ -35,7 +37,7 @@ pub(in crate::data::broadcast) struct Window {
     open: VecDeque<u64>,
     /// For each message that a slow member still lacks, the period in which it must stay cached. Keyed by the
     /// message's byte offset.
-    late: BTreeMap<u64, Range<Time>>,
+    late: SortedMap<u64, Range<Time>>,
     /// The longest recent round trip to a delegate, without queueing.
     longest_distance: Duration,
 }
@@ -47,7 +49,7 @@ impl Default for Window {
             used: 0,
             offset: 0,
             open: VecDeque::new(),
-            late: BTreeMap::new(),
+            late: SortedMap::new(),
             longest_distance: Duration::ZERO,
         }
     }

@@ -7,7 +7,7 @@
 
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::poll::Poll;
 use super::{request, round_trip_timeout};
@@ -23,7 +23,8 @@ use crate::wire::Run;
 const ROUNDS_MAX: u8 = 4;
 
 /// Whether the held-back messages have overflowed the cache, since the epoch has had gaps.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) enum Overflow {
     #[default]
     None,
@@ -34,7 +35,8 @@ pub(super) enum Overflow {
 }
 
 /// A poll of all members at once, which starts when one of them lacks the first missing message.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct QuickPoll {
     pub(super) poll: Poll,
     /// The members that have not responded yet.

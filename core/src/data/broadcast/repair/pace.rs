@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
@@ -12,7 +12,8 @@ use crate::data::source_trials::SourceTrials;
 const TIMEOUTS_PER_REVIEW: u32 = 8;
 
 /// The sequence numbers of the first missing message and of the latest one.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Backlog {
     pub(super) first: u64,
     pub(super) top: u64,
@@ -27,14 +28,16 @@ impl Backlog {
 }
 
 /// The start of a period in which one member has got all requests.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Period {
     source: NodeId,
     since: Time,
     backlog: Backlog,
 }
 
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Pace {
     period: Option<Period>,
     trials: SourceTrials,

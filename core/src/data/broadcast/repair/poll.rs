@@ -1,14 +1,13 @@
 //! The final search for missing messages, which precedes their report as lost (rule C1).
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::config::{BroadcastConfig, Order};
-use crate::base::collections::collect_by_insertion;
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::data::broadcast::BroadcastCtx;
 use crate::data::broadcast::log::seen::Ranges;
@@ -31,14 +30,15 @@ const FRAGMENT_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The last attempt to find messages that have been missing for `lost_after`: members are asked one by one
 /// before the messages are declared lost.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Poll {
     pub(super) started_at: Time,
     /// The messages that none of the polled members has.
     pub(super) unavailable: Ranges,
     pub(super) responded: Vec<NodeId>,
     /// How often each member was asked.
-    pub(super) attempts: BTreeMap<NodeId, u8>,
+    pub(super) attempts: SortedMap<NodeId, u8>,
     /// The highest sequence number that a polled member knows. Higher ones may never have been sent.
     pub(super) known: u64,
     /// Whether this poll repeats one in which members were silent.
@@ -56,7 +56,7 @@ impl Poll {
 
     /// Discards the responses, and polls for these messages. Each silent member gets one more attempt.
     pub(super) fn restart(&mut self, unavailable: Ranges, now: Time) {
-        let attempts: BTreeMap<_, _> = collect_by_insertion(self.silent().map(|id| (id, POLL_ATTEMPTS - 1)));
+        let attempts: SortedMap<_, _> = self.silent().map(|id| (id, POLL_ATTEMPTS - 1)).collect();
         let is_repeated = !attempts.is_empty();
         let renews_responses = !self.responded.is_empty();
         let overruns = self.overruns;
@@ -142,10 +142,12 @@ impl Poll {
 ///
 /// Such a member may be behind a one-way link, or behind a link that drops long datagrams. With per-origin
 /// order, an endless wait would also hold back all later messages.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Patience(BTreeMap<NodeId, FruitlessPolls>);
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
+pub(super) struct Patience(SortedMap<NodeId, FruitlessPolls>);
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct FruitlessPolls {
     since: Time,
     count: u8,

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use smallvec::SmallVec;
 
 use crate::base::id::NodeId;
@@ -13,7 +13,8 @@ const SOURCES_MAX: usize = 4;
 /// Where delegates forward the messages, this many attempts go to other members than the origin.
 pub(crate) const ATTEMPTS_WITHOUT_ORIGIN: u8 = 3;
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Sources {
     origin: NodeId,
     /// The most recent one is last.

@@ -76,7 +76,7 @@ fn full_queue_rejects_transmissions_and_broadcasts() {
     let (answer, _) = with_ctx(lan.now, |cx| {
         broadcast.submit(&Broadcast::new("t", "x"), subsystems.membership.peers(), cx)
     });
-    assert!(matches!(answer, Err(Rejected::Busy { pending, max }) if pending < max), "{answer:?}");
+    core::assert_matches!(answer, Err(Rejected::Busy { pending, max }) if pending < max);
 }
 
 /// A datagram in which member 2 asks member 1 to relay one message for each of these sequence numbers.

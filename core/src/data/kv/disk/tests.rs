@@ -1,6 +1,5 @@
 //! Tests of one member with a slow simulated disk, which counts bytes and can crash after any write.
 
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 use std::format;
 use std::string::String;
@@ -14,6 +13,7 @@ use crate::api::config::Config;
 use crate::api::event::Event;
 use crate::base::id::{Slot, Version};
 use crate::base::rng::{Rng, Stream};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::node::Node;
 use crate::tests::lan::boot;
@@ -22,7 +22,7 @@ use crate::wire::KvChanges;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The versions of the values without a TTL.
-type Values = BTreeMap<String, Version>;
+type Values = SortedMap<String, Version>;
 
 fn values(node: &Node) -> Values {
     let permanent = node.kv().list("").filter(|entry| entry.life.is_none());
@@ -43,8 +43,8 @@ struct Host {
     now: Time,
     boots: u64,
     /// Each slot has at most one pending write, as in the drivers.
-    pending: BTreeMap<Slot, PendingWrite>,
-    disk: BTreeMap<Slot, Vec<u8>>,
+    pending: SortedMap<Slot, PendingWrite>,
+    disk: SortedMap<Slot, Vec<u8>>,
     /// The values that a restart must restore, and the time of the write that persisted them.
     saved: (Values, Time),
     written: usize,
@@ -53,8 +53,8 @@ struct Host {
 impl Host {
     fn new(config: Config) -> Self {
         let node = Node::new(boot(1, 1), config.clone(), Time::ZERO).expect("the configuration is valid");
-        let pending = BTreeMap::new();
-        let disk = BTreeMap::new();
+        let pending = SortedMap::new();
+        let disk = SortedMap::new();
         let saved = (Values::new(), Time::ZERO);
         let mut host = Self { config, node, now: Time::ZERO, boots: 1, pending, disk, saved, written: 0 };
         host.start();
@@ -137,13 +137,13 @@ fn config() -> Config {
 
 /// Runs random writes, deletes and restarts on a slow disk. After each disk write, checks what a restart
 /// would restore.
-fn crash_after_each_write(seed: u8, grace: Duration) -> BTreeMap<Slot, usize> {
+fn crash_after_each_write(seed: u8, grace: Duration) -> SortedMap<Slot, usize> {
     let mut config = config();
     config.store.kv_grace = grace;
     let mut host = Host::new(config);
     let mut rng = Rng::new([seed; 32], Stream::Kv);
     let mut below = move |end: u64| rng.next_u64() % end;
-    let mut writes = BTreeMap::new();
+    let mut writes = SortedMap::new();
     let mut confirmations = Vec::new();
 
     for step in 0..250 {
@@ -197,7 +197,7 @@ fn crash_after_each_write(seed: u8, grace: Duration) -> BTreeMap<Slot, usize> {
 #[test]
 #[ignore = "long"]
 fn crash_after_any_write_preserves_all_durable_changes() {
-    let mut writes = BTreeMap::new();
+    let mut writes = SortedMap::new();
     for seed in 0..4 {
         // With a short grace period, a tombstone expires while an older disk write still contains the deleted
         // value.

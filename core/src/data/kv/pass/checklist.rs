@@ -1,14 +1,14 @@
 //! The ranges and keys that a pass has not verified yet (rule D18). Nothing returns to the list, so the work
 //! is finite at any write rate.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::StreamedKeys;
 use super::request::{DESCRIBE, EMPTY, Request, Scope};
 use crate::base::key::{ENTRY_BYTES, Key};
+use crate::base::sorted::SortedMap;
 use crate::data::kv::entry::{Entry, Rank};
 use crate::data::kv::send::RESPONSE_BYTES_MAX;
 use crate::data::kv::table::{Table, id_of};
@@ -22,7 +22,8 @@ const KEYS_MAX: usize = 65_536;
 const VERSIONS_MAX: usize = 16;
 
 /// What a pass establishes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::data::kv) enum Goal {
     /// This node has each version that the partner had at the start, or a later one.
     Receive,
@@ -34,7 +35,8 @@ pub(in crate::data::kv) enum Goal {
 type OpenParts = [Option<u64>; SUB_RANGES];
 
 /// A key of which this node may lack the partner's version.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Missing {
     /// The fingerprints that the partner has listed. Any other version could be a delayed, earlier one.
     listed: Vec<u64>,
@@ -43,22 +45,24 @@ struct Missing {
 }
 
 /// A key of which the partner may lack this node's version.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Undelivered {
     rank: Rank,
     /// Whether the entry must be sent. Otherwise the partner is asked for its entry, as proof.
     is_unsent: bool,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Checklist {
     pub(super) goal: Goal,
     /// The ranges with an open sub-range, in depth-first order.
-    ranges: BTreeMap<KeyRange, OpenParts>,
+    ranges: SortedMap<KeyRange, OpenParts>,
     /// For [`Goal::Receive`], by position.
-    missing: BTreeMap<u64, Missing>,
+    missing: SortedMap<u64, Missing>,
     /// For [`Goal::Deliver`].
-    undelivered: BTreeMap<Key, Undelivered>,
+    undelivered: SortedMap<Key, Undelivered>,
 }
 
 impl Goal {
@@ -86,9 +90,9 @@ fn is_closed(parts: &OpenParts) -> bool {
 
 impl Checklist {
     pub(super) fn new(goal: Goal, summary: [u64; SUB_RANGES]) -> Self {
-        let mut ranges = BTreeMap::new();
+        let mut ranges = SortedMap::new();
         ranges.insert(KeyRange::ROOT, summary.map(Some));
-        Self { goal, ranges, missing: BTreeMap::new(), undelivered: BTreeMap::new() }
+        Self { goal, ranges, missing: SortedMap::new(), undelivered: SortedMap::new() }
     }
 
     pub(super) fn is_done(&self) -> bool {

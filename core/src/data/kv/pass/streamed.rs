@@ -3,11 +3,10 @@
 //! A few of them land in every range. They do not show that the range has been fetched, so a pass still requests it
 //! whole, and receives them twice.
 
-use alloc::collections::BTreeSet;
-
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::key::Key;
+use crate::base::sorted::SortedSet;
 use crate::data::kv::table::{Table, id_of};
 use crate::transport::reconcile::{Fingerprints, position};
 use crate::wire::{KeyRange, KvEntries};
@@ -16,12 +15,13 @@ use crate::wire::{KeyRange, KvEntries};
 const KEYS_MAX: usize = 131_072;
 
 /// The positions of the keys that no response has contained.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::data::kv) struct StreamedKeys(BTreeSet<u64>);
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
+pub(in crate::data::kv) struct StreamedKeys(SortedSet<u64>);
 
 impl StreamedKeys {
     pub(in crate::data::kv) const fn new() -> Self {
-        Self(BTreeSet::new())
+        Self(SortedSet::new())
     }
 
     /// Records received entries, before they are merged into the table.

@@ -12,6 +12,7 @@ use crate::api::config::Config;
 use crate::api::event::Event;
 use crate::base::id::{NodeId, Slot};
 use crate::base::rng::{Rng, Stream};
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::node::Node;
 use crate::tests::lan::boot;
@@ -30,12 +31,12 @@ struct Host {
     node: Node,
     now: Time,
     /// Each slot's latest request: its serial, its bytes, and the values at that time.
-    pending: BTreeMap<Slot, (u64, Vec<u8>, Values)>,
-    disk: BTreeMap<Slot, Vec<u8>>,
+    pending: SortedMap<Slot, (u64, Vec<u8>, Values)>,
+    disk: SortedMap<Slot, Vec<u8>>,
     written: usize,
 }
 
-fn restore(disk: &BTreeMap<Slot, Vec<u8>>, now: Time) -> Node {
+fn restore(disk: &SortedMap<Slot, Vec<u8>>, now: Time) -> Node {
     let mut config = Config::lan("test");
     config.store.grace = 20 * SECOND;
     let mut boot = boot(1, now.as_nanos() + 1);
@@ -49,9 +50,9 @@ fn restore(disk: &BTreeMap<Slot, Vec<u8>>, now: Time) -> Node {
 impl Host {
     /// Returns a member whose disk has a map of 20 kB.
     fn new() -> Self {
-        let disk = BTreeMap::new();
+        let disk = SortedMap::new();
         let node = restore(&disk, Time::ZERO);
-        let mut host = Self { node, now: Time::ZERO, pending: BTreeMap::new(), disk, written: 0 };
+        let mut host = Self { node, now: Time::ZERO, pending: SortedMap::new(), disk, written: 0 };
         for key in 0..100 {
             host.write(Write::put(format!("{key}"), [0; 200]));
         }
@@ -155,7 +156,7 @@ fn crash_after_any_write_restores_the_latest_durable_map() {
     let mut below = move |end: u64| rng.next_u64() % end;
     let mut host = Host::new();
     let mut durable = (0, values(&host.node));
-    let mut counts = BTreeMap::new();
+    let mut counts = SortedMap::new();
 
     for step in 0..600_u64 {
         for _ in 0..below(3) {

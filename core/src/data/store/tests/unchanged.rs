@@ -48,15 +48,15 @@ fn write_of_an_unchanged_value_is_exempt_from_the_size_limit() {
     for command in [Command::WriteIfChanged, Command::KvIfChanged] {
         let mut lan = synced();
         let [a, b] = ["a", "b"].map(|key| Write::put(key, std::vec![0; 40_000]));
-        assert!(matches!(
+        core::assert_matches!(
             lan.refused(1, command(std::vec![a.clone(), b.clone()])),
             Rejected::Oversized { .. }
-        ));
+        );
 
         lan.command(1, command(std::vec![a.clone()]));
         lan.command(1, command(std::vec![a.clone(), b]));
         let refused = lan.refused(1, command(std::vec![a.expect(Expect::Nothing)]));
-        assert!(matches!(refused, Rejected::Conflict { .. }));
+        core::assert_matches!(refused, Rejected::Conflict { .. });
     }
 }
 

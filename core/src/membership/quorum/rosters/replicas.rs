@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::error::{Field, Rejected};
 use crate::api::roster::Roster;
@@ -21,7 +21,8 @@ pub(crate) struct RegisterInput {
 }
 
 /// The members that store the registers, as the leader knows them.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(crate) enum RegisterReplicas {
     Unused,
     /// The registers wait for an operator, who may have to change the voters first.

@@ -5,7 +5,7 @@
 
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::Rosters;
 use crate::api::error::Rejected;
@@ -31,7 +31,8 @@ pub(crate) enum Evidence {
 }
 
 /// The responses since a change of the voters was requested.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct RollCall {
     next_voters: Vec<NodeId>,
     started_at: Time,

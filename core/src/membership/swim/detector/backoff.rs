@@ -5,7 +5,7 @@
 
 use alloc::collections::VecDeque;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::config::MembershipConfig;
 use crate::base::id::NodeId;
@@ -15,7 +15,8 @@ use crate::base::time::Time;
 const OVERDUE_PROBES_MAX: usize = 16;
 
 /// A probe that was not acknowledged within its timeout.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Overdue {
     target: NodeId,
     seq: u32,
@@ -27,7 +28,8 @@ struct Overdue {
 
 /// The factor by which periodic traffic slows down while acks are delayed, and the probe history from which
 /// it is computed.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) struct ProbeBackoff {
     overdue: VecDeque<Overdue>,
     factor: u32,

@@ -17,14 +17,13 @@
 
 use core::time::Duration;
 
-use alloc::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::link_monitor::incident_memory;
 use crate::api::config::Config;
 use crate::base::id::{MemberState, NodeId};
 use crate::base::limits::RETURNS_MAX;
+use crate::base::sorted::SortedMap;
 use crate::base::time::{Time, nanos};
 use crate::membership::swim::rules::Visibility;
 use crate::membership::swim::table::Entry;
@@ -33,13 +32,15 @@ use crate::transport::context::Ctx;
 use crate::wire::Capability;
 
 /// How often each member has returned after being marked Down (rule B14).
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) struct FlapCounts {
-    counts: BTreeMap<NodeId, FlapCount>,
+    counts: SortedMap<NodeId, FlapCount>,
 }
 
 /// The flap count of one member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct FlapCount {
     /// The number of times that the member has returned from Down, as of `at`. The count halves with every
     /// half-life after `at`.

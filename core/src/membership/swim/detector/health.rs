@@ -5,14 +5,15 @@
 
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::config::Config;
 use crate::api::estimate::suspicion_min;
 use crate::base::time::Time;
 
 /// The local health score and its inputs. The settings that are read on every event are copied here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) struct Health {
     /// Lifeguard's local health multiplier minus one.
     score: u8,

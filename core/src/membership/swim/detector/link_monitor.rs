@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::config::Config;
 use crate::base::time::Time;
@@ -39,7 +39,8 @@ pub struct BadLink {
 }
 
 /// The evidence about this node's own link.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) struct LinkMonitor {
     /// One bit for each of the last probes, which is set if none of its helpers responded.
     silent_probes: u8,

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::action::Notice;
 use crate::api::boot::Phase;
@@ -24,14 +24,16 @@ const ATTEMPTS: u8 = 3;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The pending on-demand pings.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) struct Pings {
     pending: Vec<Ping>,
     serial: u64,
 }
 
 /// A pending on-demand ping.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Ping {
     ping: PingId,
     id: NodeId,

@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::backoff::ProbeBackoff;
 use super::ping::Pings;
@@ -42,7 +42,8 @@ const PROBES_MAX: usize = 64;
 
 /// The current probes, relayed pings and on-demand pings. They share one sequence number space, so that an
 /// ack identifies its ping.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) struct Prober {
     seq: u32,
     /// The number of consecutive regular probes that have gone to this node's successor on the id ring.
@@ -73,7 +74,8 @@ pub(in crate::membership::swim) struct Prober {
 }
 
 /// A probe of this period.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Probe {
     target: NodeId,
     /// The target's advertised address when the probe started. If the address has changed since, a missing

@@ -4,7 +4,7 @@
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::action::Notice;
 use crate::base::id::NodeId;
@@ -17,13 +17,15 @@ use crate::transport::reconcile::Peer;
 use crate::wire::{Nack, PingReq, RelayedAck};
 
 /// The pending relayed pings, oldest first.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) struct Relays {
     pending: VecDeque<Relay>,
 }
 
 /// A ping that this node sends on behalf of another member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Relay {
     /// The sequence number of the ping to the target.
     seq: u32,

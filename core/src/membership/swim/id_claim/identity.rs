@@ -20,7 +20,7 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use smallvec::SmallVec;
 
 use crate::api::boot::{EPOCH_RANDOM_BITS, PLAUSIBLE_EPOCH_END};
@@ -61,7 +61,8 @@ const EPOCH_STEP_MAX: u64 = 1 << 32;
 const CHALLENGE_BACKOFF_FACTOR: u16 = 4;
 
 /// Where a duplicate process can be contacted.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) struct Route {
     /// The duplicate's address.
     pub(in crate::membership::swim) addr: Option<SocketAddr>,
@@ -125,7 +126,8 @@ pub(in crate::membership::swim) enum Step {
 }
 
 /// A challenge to a duplicate process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct IdChallenge {
     /// The duplicate's boot number.
     duplicate: u64,
@@ -154,7 +156,8 @@ impl IdChallenge {
 
 /// A challenge that this process sends to the address that other members store for its id. It shows whether
 /// that address still leads to this process (rule A2c).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct SelfChallenge {
     nonce: u64,
     until: Time,
@@ -162,14 +165,16 @@ struct SelfChallenge {
 
 /// A duplicate process, and how often this process has taken a higher epoch because a challenge to that
 /// duplicate timed out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Duplicate {
     boot: u64,
     jumps: u8,
 }
 
 /// This process's incarnation, rank and pending challenges.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) struct Identity {
     incarnation: Incarnation,
     rank: Rank,

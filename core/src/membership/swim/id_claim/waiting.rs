@@ -7,7 +7,7 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use smallvec::SmallVec;
 
 use crate::api::config::MembershipConfig;
@@ -20,7 +20,8 @@ use crate::wire::{Holder, NameState};
 const CHALLENGE_ATTEMPTS: u8 = 2;
 
 /// A process that waits for its id.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) struct Waiting {
     since: Time,
     /// When the join targets are polled next.
@@ -42,7 +43,8 @@ pub(in crate::membership::swim) struct Waiting {
 }
 
 /// A challenge that tests whether a holder that is marked Down is still running.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct HolderChallenge {
     nonce: u64,
     sent: u8,
@@ -389,7 +391,7 @@ mod tests {
 
         let mut is_notified = some.clone();
         is_notified.on_answer(addr(3), NameState::Held(holder_in(MemberState::Alive, 5)), START);
-        assert!(matches!(steps(&mut is_notified, START)[..], [Next::NotifyInUse(_)]));
+        core::assert_matches!(steps(&mut is_notified, START)[..], [Next::NotifyInUse(_)]);
 
         let timeout = Config::lan("test").membership.probe_timeout;
         assert_eq!(steps(&mut some, START + timeout), [Next::ClaimId]);

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::join_targets::ensure_reachable;
 use crate::api::action::Notice;
@@ -29,7 +29,8 @@ const PEER_ROTATION_INTERVAL: Duration = Duration::from_secs(5);
 /// addresses.
 const ISOLATION_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 enum Lookup {
     #[default]
     Unused,
@@ -39,7 +40,8 @@ enum Lookup {
 }
 
 /// The state of the lookups, and their result.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) struct Lookups {
     state: Lookup,
     /// The addresses of the latest lookup, or `None` if the application has set the peers directly.
@@ -139,11 +141,11 @@ impl Membership {
 
 #[cfg(test)]
 mod tests {
-    use alloc::collections::BTreeSet;
 
     use super::*;
     use crate::api::command::{Command, Write};
     use crate::api::config::Config;
+    use crate::base::sorted::SortedSet;
     use crate::node::Node;
     use crate::node::readiness::Readiness;
     use crate::tests::lan::{Lan, addr, boot};
@@ -224,7 +226,7 @@ mod tests {
         let mut lan = lan_with_pending_lookup();
         report(&mut lan, [Discovery::Found((3..=250).map(addr).collect()), Discovery::Complete]);
 
-        let mut contacted = BTreeSet::new();
+        let mut contacted = SortedSet::new();
         for _ in 0..4 {
             contacted.extend(
                 lan.nodes[&2].subsystems.membership.join_targets.all().map(|join_target| join_target.addr),

@@ -6,7 +6,7 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::join_targets::TRIES_MIN;
 use crate::api::boot::Phase;
@@ -31,7 +31,8 @@ const RESPONDERS_WAITING_MAX: usize = 32;
 /// The number of unknown senders whose multicast Joins arrived recently. When a whole network starts at the
 /// same time, no listener knows any member yet, so this is its only estimate of the number of other
 /// listeners.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) struct JoinerCount {
     /// The start of the current interval.
     since: Time,

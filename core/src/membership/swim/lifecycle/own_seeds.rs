@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::api::command::Answer;
 use crate::base::backoff::Backoff;
@@ -24,7 +24,8 @@ const TEST_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::fro
 
 const DECLARED_ADDRS_MAX: usize = 64;
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) struct OwnSeeds {
     /// The addresses that the event loop has declared as this host's, the latest first.
     declared: Vec<IpAddr>,

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::Table;
 use super::entry::Entry;
@@ -14,7 +14,8 @@ use crate::wire::{KeyRange, RecordBuffer, SUB_RANGES};
 
 /// The sum of the entry fingerprints in each range of the index. With these sums, the first response to a
 /// root hash mismatch needs no table scan.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct FingerprintSums {
     root: u64,
     parts: [Part; SUB_RANGES],

@@ -5,7 +5,7 @@
 
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::head::Head;
 use super::{LARGE_TABLE_LEN, grow};
@@ -13,7 +13,8 @@ use super::{LARGE_TABLE_LEN, grow};
 /// The number of entries per page. The first page is accessed without indirection.
 const PAGE_LEN: usize = LARGE_TABLE_LEN;
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Heads {
     first: Vec<Head>,
     pages: Vec<Vec<Head>>,

@@ -8,7 +8,7 @@
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::rows::Rows;
 use super::{LARGE_TABLE_LEN, capacity_for, grow};
@@ -73,7 +73,8 @@ impl Key for ById {
 }
 
 /// Table rows sorted by key.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct OrderedIndex<K> {
     /// The cells that keys map to directly, followed by overflow cells for entries that were displaced past
     /// the end.

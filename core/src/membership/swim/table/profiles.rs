@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::wire::Profile;
 
@@ -11,12 +11,14 @@ use crate::wire::Profile;
 const SHARED_MAX: usize = 32;
 
 /// The shared profiles, numbered from 1.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Profiles {
     shared: Vec<SharedProfile>,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct SharedProfile {
     bytes: Vec<u8>,
     /// The number of records with this profile.

@@ -8,7 +8,7 @@
 
 use alloc::vec::Vec;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::entry::Entry;
 use super::head::Head;
@@ -18,7 +18,8 @@ use crate::base::id::{MemberState, NodeId};
 use crate::base::limits::RETRANSMIT_MAX;
 
 /// The kind of update to gossip about a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) enum Update {
     /// The member's state and incarnation.
     Verdict,
@@ -41,7 +42,8 @@ pub(in crate::membership::swim) enum PackResult {
 
 /// The update queue. A member has at most one valid item, whose serial number is in its head. Its earlier
 /// items are stale and are skipped.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Queue {
     /// One stack of items for each transmission count.
     levels: Vec<Level>,
@@ -72,7 +74,8 @@ struct Buffers {
     skipped: Level,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct QueueItem {
     row: u32,
     serial: u32,

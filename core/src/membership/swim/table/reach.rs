@@ -1,14 +1,15 @@
 //! Reachability state for members that do not respond normally at their advertised address (rule B16).
 
-use alloc::collections::BTreeMap;
 use core::net::SocketAddr;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
+use crate::base::sorted::SortedMap;
 
 /// One member's reachability state. Nearly all members have the default value.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) struct Reachability {
     /// The member's path: a validated alternative address.
     pub(in crate::membership::swim) path: Option<SocketAddr>,
@@ -34,7 +35,8 @@ pub(in crate::membership::swim) struct Reachability {
 }
 
 /// Whether a member has acknowledged a probe at its advertised address and at its alternative address.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(in crate::membership::swim) struct ProbeAcks {
     pub(in crate::membership::swim) record: bool,
     pub(in crate::membership::swim) path: bool,
@@ -96,7 +98,7 @@ impl Reachability {
 }
 
 /// The non-default reachability states, by member id.
-pub(super) type ReachabilityMap = BTreeMap<NodeId, Reachability>;
+pub(super) type ReachabilityMap = SortedMap<NodeId, Reachability>;
 
 #[cfg(test)]
 mod tests {

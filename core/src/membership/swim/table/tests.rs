@@ -116,7 +116,7 @@ fn random_choice_finds_the_few_eligible_members_among_many() {
 
     assert_eq!(chosen.len(), 40);
     assert!(chosen.chunks(2).all(|pair| pair[0] != pair[1]));
-    assert_eq!(BTreeSet::from_iter(chosen), [2, 3, 4].map(NodeId).into());
+    assert_eq!(SortedSet::from_iter(chosen), [2, 3, 4].map(NodeId).into());
 }
 
 // The second process's record replaces the first one's, but the verdict was about the first process.

@@ -506,6 +506,7 @@ fn config_mismatch_notice_names_the_setting() {
 
 // Rule G1.
 #[test]
+#[cfg(feature = "replay")]
 fn deserialised_node_behaves_like_original() {
     let mut lan = Lan::new(5);
     lan.run(1_537);

@@ -1,7 +1,6 @@
 //! Randomised tests: one process survives for each id, all tables converge, and notices match the view.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 use std::string::{String, ToString as _};
 use std::vec;
 
@@ -11,6 +10,7 @@ use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
 use crate::base::rng::Stream;
+use crate::base::sorted::SortedSet;
 use crate::membership::swim::*;
 use crate::node::Node;
 use crate::tests::lan::{Lan, addr};
@@ -120,7 +120,7 @@ fn fuzz_duplicates(round: u64, verbose: bool) -> Result<(), String> {
 
     // Each id has at most one process, and all tables agree.
     let mut errors = Vec::new();
-    let ids: BTreeSet<u64> = lan.nodes.values().map(|node| node.id().0).collect();
+    let ids: SortedSet<u64> = lan.nodes.values().map(|node| node.id().0).collect();
     for id in &ids {
         let running = lan.running(*id);
         if running.len() > 1 {
@@ -210,7 +210,7 @@ fn fuzz_tables(round: u64, verbose: bool) -> Result<(), String> {
     }
     lan.run(5_000);
 
-    let mut paused: BTreeMap<u64, Node> = BTreeMap::new();
+    let mut paused: SortedMap<u64, Node> = SortedMap::new();
     let mut log: Vec<String> = Vec::new();
     for _ in 0..40 {
         let keys: Vec<u64> = lan.nodes.keys().copied().collect();
@@ -346,7 +346,7 @@ fn tables_converge_after_random_faults() {
 }
 
 /// Describes the first case in which an observer's notices are out of order or disagree with its view.
-fn find_view_mismatch(lan: &Lan, vetoed: &BTreeSet<(u64, u64)>) -> Option<String> {
+fn find_view_mismatch(lan: &Lan, vetoed: &SortedSet<(u64, u64)>) -> Option<String> {
     let notified = match replay_notices(lan, u64::MAX) {
         Ok(notified) => notified,
         Err(error) => return Some(error),
@@ -397,9 +397,9 @@ fn fuzz_view(round: u64) -> Result<(), String> {
     }
     lan.run(5_000);
 
-    let mut vetoed = BTreeSet::new();
+    let mut vetoed = SortedSet::new();
     let mut log: Vec<String> = Vec::new();
-    let mut crashed: BTreeSet<u64> = BTreeSet::new();
+    let mut crashed: SortedSet<u64> = SortedSet::new();
     for _ in 0..40 {
         let key = 1 + rng.below(members) as u64;
         let other = 1 + rng.below(members) as u64;
@@ -446,8 +446,9 @@ fn fuzz_view(round: u64) -> Result<(), String> {
                 if let Some(node) = lan.nodes.remove(&key) {
                     log.push(std::format!("{} {key} sleeps", lan.now));
                     lan.run([3_000, 40_000, 700_000][rng.below(3)]);
-                    let bytes = postcard::to_vec(&node).expect("the state is serialisable");
-                    lan.nodes.insert(key, postcard::from_bytes(&bytes).expect("the bytes were just encoded"));
+                    #[cfg(feature = "replay")]
+                    let node = Node::from_bytes(&node.to_bytes()).expect("the bytes were just encoded");
+                    lan.nodes.insert(key, node);
                     lan.event(
                         key,
                         Event::Seed(rng.next_u64().to_le_bytes().repeat(4).try_into().expect("32 bytes")),
@@ -511,7 +512,7 @@ fn view_matches_notices_after_random_faults() {
 }
 
 /// For each (observer, member), the last notified change and the state that the notices imply.
-type LastNotices = BTreeMap<(u64, u64), (MemberChange, Option<MemberState>)>;
+type LastNotices = SortedMap<(u64, u64), (MemberChange, Option<MemberState>)>;
 
 /// Replays the member notices of every observer. Processes with keys from `resumed` up may be clones,
 /// whose earlier notices are missing.

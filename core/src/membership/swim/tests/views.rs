@@ -94,9 +94,9 @@ fn paused_observer_reports_a_member_as_gone_before_forgetting_it() {
     lan.run(30_000);
 
     let changes = lan.changes(2, 4);
-    assert!(
-        matches!(changes[..], [.., MemberChange::Left | MemberChange::Down, MemberChange::Forgotten]),
-        "{changes:?}"
+    core::assert_matches!(
+        changes[..],
+        [.., MemberChange::Left | MemberChange::Down, MemberChange::Forgotten]
     );
 }
 

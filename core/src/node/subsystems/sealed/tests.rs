@@ -1,7 +1,6 @@
 //! Tests of encrypted clusters.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
@@ -13,6 +12,7 @@ use crate::api::keyring::{Key, KeyChange, Keyring};
 use crate::api::member::MemberChange;
 use crate::base::id::{NodeId, Rank};
 use crate::base::key_id::KeyId;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::node::Node;
 use crate::tests::lan::{Lan, addr, boot};
@@ -173,6 +173,7 @@ fn missing_shared_key_is_reported_on_both_sides() {
 }
 
 #[test]
+#[cfg(feature = "replay")]
 fn deserialised_node_sends_nothing_until_keys_are_restored() {
     let mut lan = encrypted_cluster(2, &[1]);
     let bytes = postcard::to_vec(&lan.nodes[&2]).expect("serialisation succeeds");
@@ -209,7 +210,7 @@ fn keys_never_appear_in_debug_output_errors_or_serialised_state() {
 /// A cluster whose key files are updated as a driver would update them.
 struct KeyFiles {
     lan: Lan,
-    texts: BTreeMap<u64, String>,
+    texts: SortedMap<u64, String>,
 }
 
 const START_UNIX_SECS: u64 = 1_772_649_000;
@@ -219,7 +220,7 @@ impl KeyFiles {
     fn new(nodes: u64) -> Self {
         let mut config = Config::lan("test");
         config.membership.forget_after = Duration::from_secs(1_200);
-        let mut files = Self { lan: Lan::with(0, &config), texts: BTreeMap::new() };
+        let mut files = Self { lan: Lan::with(0, &config), texts: SortedMap::new() };
         for id in 1..=nodes {
             files.start(id, &config, key(1).reveal());
         }
@@ -390,7 +391,7 @@ fn recently_started_member_does_not_retire_replaced_key() {
     // A long probe interval makes ten minutes cheap to simulate.
     let mut config = Config::lan("test");
     config.membership.probe_interval = Duration::from_secs(5);
-    let mut files = KeyFiles { lan: Lan::new(0), texts: BTreeMap::new() };
+    let mut files = KeyFiles { lan: Lan::new(0), texts: SortedMap::new() };
     for id in 1..=2 {
         files.start(id, &config, key(1).reveal());
     }

@@ -1,13 +1,14 @@
 //! Rate limit for notices about encryption keys. Any host can send datagrams under any key, so only a few
 //! notices are issued.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::id::NodeId;
 use crate::base::key_id::KeyId;
+use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::wire::KeyIds;
 
@@ -19,11 +20,12 @@ const NOTICES_MAX: usize = 8;
 const MISMATCHES_MAX: usize = 64;
 
 /// The recently issued notices.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct NoticeLimiter {
     reported: VecDeque<(NodeId, KeyId, Time)>,
     /// The members that share no key with this node, each with the keys that it accepts.
-    mismatches: BTreeMap<NodeId, KeyIds>,
+    mismatches: SortedMap<NodeId, KeyIds>,
 }
 
 impl NoticeLimiter {

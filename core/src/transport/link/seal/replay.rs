@@ -11,7 +11,7 @@
 use alloc::boxed::Box;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::base::collections::Lookup;
 use crate::base::id::{Incarnation, NodeId};
@@ -24,7 +24,8 @@ use crate::base::time::Time;
 const PERIOD: Duration = Duration::from_secs(10);
 
 /// The datagrams that this node has accepted.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct ReplayFilter {
     /// The number of the current period.
     period: u32,
@@ -38,7 +39,8 @@ pub(super) struct ReplayFilter {
 }
 
 /// The sequences of one process.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Sender {
     /// The highest incarnation received from the process.
     incarnation: Incarnation,
@@ -48,7 +50,8 @@ struct Sender {
 }
 
 /// The highest numbers received in one sequence.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct SenderState {
     /// The period in which the last datagram of this sequence arrived.
     period: u32,

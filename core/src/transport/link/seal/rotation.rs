@@ -18,7 +18,8 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const REPETITIONS: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(16));
 
 /// This node's progress in key rotations.
-#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Debug, Default, serde::Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Rotations {
     /// When this node received its current keyring.
     loaded_at: Time,

@@ -4,11 +4,12 @@
 //! over UDP, and validates that address (rule B16). Only datagrams to that source take the connection, so a
 //! greeting cannot divert those to the address that it claims.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use bruit_core::Backoff;
+use bruit_core::sorted::SortedMap;
 use mio::Token;
 
 use crate::connections::frames::Greeting;
@@ -62,7 +63,7 @@ struct Caller {
 
 #[derive(Default)]
 pub(super) struct Callers {
-    by_process: BTreeMap<(SocketAddr, u64), Caller>,
+    by_process: SortedMap<(SocketAddr, u64), Caller>,
     /// The connections that each real source stands for. The one that was read last is at the end.
     ways_back: HashMap<SocketAddr, Vec<Token>>,
 }

@@ -108,7 +108,7 @@ fn replay_distinguishes_a_truncated_record_from_corruption() {
     let last = bad.len() - 9;
     bad[last] ^= 1;
     std::fs::write(&path, &bad).expect("written");
-    assert!(matches!(replay(dir.path(), |_| {}), Err(JournalError::Damaged { .. })));
+    std::assert_matches!(replay(dir.path(), |_| {}), Err(JournalError::Damaged { .. }));
 }
 
 #[test]
@@ -218,7 +218,7 @@ fn replay_detects_diverging_actions() {
     std::fs::write(&path, &bytes).expect("written");
 
     let error = replay(dir.path(), |_| {}).expect_err("diverged");
-    assert!(matches!(error, JournalError::Diverged { event: 40, .. }), "{error}");
+    std::assert_matches!(error, JournalError::Diverged { event: 40, .. }, "{error}");
 }
 
 /// Overwrites the version in a segment's header.
@@ -282,12 +282,12 @@ fn creating_a_journal_with_unusable_settings_fails() {
     let create = |settings| Journal::create(settings, boot(5), &node, Time::ZERO);
 
     let first = create(JournalSettings::new(dir.path())).expect("created");
-    assert!(matches!(create(JournalSettings::new(dir.path())), Err(JournalError::Locked(_))));
+    std::assert_matches!(create(JournalSettings::new(dir.path())), Err(JournalError::Locked(_)));
     drop(first);
 
     let small = JournalSettings { segment_bytes: 1, ..JournalSettings::new(dir.path()) };
     let error = create(small).expect_err("refused").to_string();
     assert_eq!(error, "journal.segment_bytes is 1, but must be at least 65536");
 
-    assert!(matches!(replay(&dir.path().join("none"), |_| {}), Err(JournalError::Io { .. })));
+    std::assert_matches!(replay(&dir.path().join("none"), |_| {}), Err(JournalError::Io { .. }));
 }

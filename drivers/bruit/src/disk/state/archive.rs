@@ -1,13 +1,14 @@
 //! Reads the state that was archived from other clusters and from earlier generations of this cluster, and
 //! the copies of the registers that were replaced or damaged.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
 use bruit_core::quorum::Roster;
 use bruit_core::registers::{Register, Salvage};
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::wire::{KvChanges, KvEntries, KvState, MapFiles};
 use bruit_core::{Boot, Config, Layers, Node, NodeId, Slot, Time};
 
@@ -55,7 +56,7 @@ impl Archive {
     /// Fails if the directory cannot be read.
     pub fn list(dir: &Path) -> Result<Vec<Self>, StateError> {
         let files = Os.list(dir).map_err(|source| io_error("list", dir, source))?;
-        let tags: BTreeSet<String> = files.iter().filter_map(|file| archive_tag(file.to_str()?)).collect();
+        let tags: SortedSet<String> = files.iter().filter_map(|file| archive_tag(file.to_str()?)).collect();
         Ok(tags.iter().map(|mark| Self::read(&Os, dir, mark)).collect())
     }
 
@@ -166,7 +167,7 @@ struct MergedKv {
     table: Option<u64>,
     /// The timestamp and the value of each key's latest write. The value is `None` if the key is deleted or
     /// may have expired.
-    latest: BTreeMap<String, (u64, Option<Vec<u8>>)>,
+    latest: SortedMap<String, (u64, Option<Vec<u8>>)>,
 }
 
 impl MergedKv {

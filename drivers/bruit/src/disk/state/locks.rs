@@ -222,10 +222,10 @@ mod tests {
         // Another process takes the path first, and gives it up again.
         fs::rename(&path, &moved).expect("moved");
         let other = open(&path);
-        assert!(matches!(running.ensure_locked(), Err(StateError::Locked(_))));
+        std::assert_matches!(running.ensure_locked(), Err(StateError::Locked(_)));
         drop(other);
         running.ensure_locked().expect("locked again");
-        assert!(matches!(StateDir::open(&moved, NodeId(1)), Err(StateError::Locked(_))));
+        std::assert_matches!(StateDir::open(&moved, NodeId(1)), Err(StateError::Locked(_)));
 
         drop(running);
         for path in [path, moved] {

@@ -4,16 +4,15 @@
 //! roster and map from any cluster. An unlinked file keeps its contents while it is open, so the file of each
 //! slot stays open. This needs no copy in memory.
 
-use std::collections::BTreeMap;
-
 use bruit_core::Slot;
+use bruit_core::sorted::SortedMap;
 
 use super::file_system::HeldFile;
 use super::{StateDir, StateError, io_error};
 
 /// Open handles to the most recently written files of a state directory.
 #[derive(Debug, Default)]
-pub(crate) struct WrittenFiles(BTreeMap<Slot, Box<dyn HeldFile>>);
+pub(crate) struct WrittenFiles(SortedMap<Slot, Box<dyn HeldFile>>);
 
 impl WrittenFiles {
     /// Opens the existing files of these slots.

@@ -62,7 +62,7 @@ fn two_processes_do_not_share_a_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let first = open(dir.path());
     let second = StateDir::open(dir.path(), NodeId(7));
-    assert!(matches!(second, Err(StateError::Locked(_))), "{second:?}");
+    std::assert_matches!(second, Err(StateError::Locked(_)));
     drop(first);
     open(dir.path());
 }
@@ -85,7 +85,7 @@ fn any_corrupt_byte_is_detected_when_a_file_is_restored() {
     }
 
     fs::write(&path, &good[..9]).expect("written");
-    assert!(matches!(state.restore(), Err(StateError::Corrupt { reason: "too short", .. })));
+    std::assert_matches!(state.restore(), Err(StateError::Corrupt { reason: "too short", .. }));
 }
 
 #[test]
@@ -191,10 +191,7 @@ fn restore_rejects_directory_of_another_member() {
     open(dir.path()).write(Slot::Epoch, &9_u64.to_le_bytes()).expect("written");
     let other = StateDir::open(dir.path(), NodeId(8)).expect("the directory opens");
     let error = other.restore().expect_err("foreign");
-    assert!(
-        matches!(error, StateError::ForeignOwner { owner: NodeId(7), asked: NodeId(8), .. }),
-        "{error:?}"
-    );
+    std::assert_matches!(error, StateError::ForeignOwner { owner: NodeId(7), asked: NodeId(8), .. });
     assert!(error.to_string().contains("Start with the previous --id"), "{error}");
 }
 
@@ -518,7 +515,7 @@ fn only_member_map_and_kv_files_may_exceed_the_size_limit() {
     let dir = tempfile::tempdir().expect("a directory");
     let state = StateDir::open(dir.path(), NodeId::from_name("a")).expect("opens");
     let content = vec![7; SLOT_BYTES_MAX + 1];
-    assert!(matches!(state.write(Slot::Roster, &content), Err(StateError::Oversized { .. })));
+    std::assert_matches!(state.write(Slot::Roster, &content), Err(StateError::Oversized { .. }));
     state.write(Slot::Kv, &content).expect("written");
     assert!(state.restore().expect("readable") == [(Slot::Kv, content)]);
 }

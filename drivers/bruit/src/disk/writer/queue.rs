@@ -3,12 +3,12 @@
 //! The slots that other members wait for have priority: a voter cannot vote until its ballot is on disk.
 //! Every other slot is delayed by a bounded number of writes.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
+use bruit_core::sorted::SortedMap;
 use bruit_core::{ArchiveTag, Backoff, Slot};
 
 /// The initial delay before a failed write is retried.
@@ -94,8 +94,8 @@ pub(super) struct Backup {
 
 #[derive(Debug)]
 pub(crate) struct PendingWrites<F = Slot> {
-    files: BTreeMap<F, PendingWrite>,
-    pub(crate) failed: BTreeMap<F, FailedWrite>,
+    files: SortedMap<F, PendingWrite>,
+    pub(crate) failed: SortedMap<F, FailedWrite>,
     /// The number of writes queued so far.
     arrivals: u64,
     /// The number of writes dequeued so far.
@@ -114,8 +114,8 @@ pub(crate) struct PendingWrites<F = Slot> {
 impl<F> Default for PendingWrites<F> {
     fn default() -> Self {
         Self {
-            files: BTreeMap::new(),
-            failed: BTreeMap::new(),
+            files: SortedMap::new(),
+            failed: SortedMap::new(),
             arrivals: 0,
             dequeued: 0,
             in_progress: None,

@@ -47,7 +47,7 @@ fn an_election_ballot_is_written_before_constantly_changing_files() {
     for serial in 0..100 {
         pending.add(Slot::SeenSet, serial, vec![]);
         pending.add(Slot::Map, serial, vec![]);
-        assert!(matches!(next(&mut pending, now), Some(Slot::SeenSet | Slot::Map)));
+        std::assert_matches!(next(&mut pending, now), Some(Slot::SeenSet | Slot::Map));
         pending.add(Slot::Ballot, serial, vec![]);
         assert_eq!(next(&mut pending, now), Some(Slot::Ballot), "ballot {serial}");
     }
@@ -115,7 +115,7 @@ fn a_register_commit_is_confirmed_only_after_its_retry_succeeds() {
     std::fs::create_dir(&obstacle).expect("created");
 
     store.write(Slot::RegistersLog, 1, b"commit");
-    assert!(matches!(results.recv(), Ok((Slot::RegistersLog, Err(_)))));
+    std::assert_matches!(results.recv(), Ok((Slot::RegistersLog, Err(_))));
     std::fs::remove_dir(&obstacle).expect("removed");
     assert_eq!(results.recv(), Ok((Slot::RegistersLog, Ok(()))));
     assert!(dir.path().join("registers-log.slot").exists());
@@ -412,5 +412,5 @@ fn a_hung_write_keeps_the_state_directory_locked() {
     store.write(Slot::Kv, 1, b"value");
 
     assert!(!store.close(Duration::from_millis(50)));
-    assert!(matches!(open(), Err(StateError::Locked(_))));
+    std::assert_matches!(open(), Err(StateError::Locked(_)));
 }

@@ -1,11 +1,11 @@
 //! Joining: passes the seeds, the resolved DNS names and the peers file to the node.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bruit_core::quorum::QuorumState;
+use bruit_core::sorted::SortedSet;
 use bruit_core::{Command, Outbox};
 
 use super::{Shared, WakeUp, lock};
@@ -130,7 +130,7 @@ impl<W: WakeUp> Shared<W> {
             Feed::Peers => {
                 let chosen =
                     self.sources().into_iter().flat_map(|source| self.socket.select_addrs(source.addrs));
-                let mut peers: Vec<_> = chosen.collect::<BTreeSet<_>>().into_iter().collect();
+                let mut peers: Vec<_> = chosen.collect::<SortedSet<_>>().into_iter().collect();
                 put_default_route_first(&mut peers);
                 let previous = lock(&self.current_peers).replace(peers.clone());
                 if previous.as_ref() != Some(&peers) {

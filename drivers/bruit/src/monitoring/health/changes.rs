@@ -1,9 +1,9 @@
 //! Detects when health warnings start and end, so that the log shows both.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bruit_core::Time;
+use bruit_core::sorted::SortedMap;
 
 use super::{HealthWarning, WarningId};
 use crate::base::trouble::Trouble;
@@ -24,7 +24,7 @@ enum State {
 
 #[derive(Debug, Default)]
 pub(crate) struct WarningChanges {
-    active: BTreeMap<WarningId, State>,
+    active: SortedMap<WarningId, State>,
     next_check: Time,
 }
 

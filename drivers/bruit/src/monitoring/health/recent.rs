@@ -1,9 +1,9 @@
 //! The health warnings that follow from errors. Each ends with its cause, or after ten minutes if nothing shows
 //! that end.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bruit_core::sorted::SortedMap;
 use bruit_core::{MemberChange, Notice, Time};
 
 use super::{HealthWarning, WarningId, refused_join};
@@ -62,7 +62,7 @@ const fn ended_by(notice: &DriverNotice) -> &'static [WarningId] {
 
 /// The latest text of each warning, and the time at which it expires.
 #[derive(Debug, Default)]
-pub(crate) struct RecentWarnings(BTreeMap<WarningId, (String, Time)>);
+pub(crate) struct RecentWarnings(SortedMap<WarningId, (String, Time)>);
 
 impl RecentWarnings {
     pub(crate) fn record(&mut self, notice: &DriverNotice, now: impl FnOnce() -> Time) {

@@ -1,12 +1,12 @@
 //! The gauges, which are read from the node at each scrape.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
 use bruit_core::quorum::QuorumState;
 use bruit_core::shards::Participant;
+use bruit_core::sorted::SortedSet;
 use bruit_core::{MemberState, Node, Readiness, Time, limits};
 use serde::{Deserialize, Serialize};
 
@@ -189,7 +189,7 @@ fn count_unowned(node: &Node) -> usize {
 pub fn unowned(participants: &[Participant], count: u16) -> Vec<u16> {
     let serving =
         participants.iter().filter(|participant| participant.count == count && participant.state.is_live());
-    let owned: BTreeSet<_> = serving.flat_map(|participant| &participant.owned).collect();
+    let owned: SortedSet<_> = serving.flat_map(|participant| &participant.owned).collect();
     (0..count).filter(|shard| !owned.contains(shard)).collect()
 }
 

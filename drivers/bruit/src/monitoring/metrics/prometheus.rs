@@ -1,11 +1,11 @@
 //! The text format of Prometheus, version 0.0.4. Names of counters end in `_total`, and label values are
 //! escaped.
 
-use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::time::Duration;
 
 use bruit_core::requests::RequestStats;
+use bruit_core::sorted::SortedSet;
 
 use super::{Metric, Metrics};
 use crate::base::text::harmless;
@@ -58,7 +58,7 @@ pub fn render(stats: &Metrics, label_source: Labels) -> String {
     push("info", "gauge", "Identity of this member.", &[(format!("{member},version=\"{version}\""), 1)]);
 
     let separator = if labels.is_empty() { "" } else { "," };
-    let series = |label: &str, values: BTreeSet<&String>| -> Vec<_> {
+    let series = |label: &str, values: SortedSet<&String>| -> Vec<_> {
         values.iter().map(|value| (format!("{labels}{separator}{label}=\"{}\"", escaped(value)), 1)).collect()
     };
     let congestion = stats.warnings.iter().filter(|concern| concern.kind == "congestion");

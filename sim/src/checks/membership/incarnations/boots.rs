@@ -1,8 +1,7 @@
 //! Tracks the incarnations of each process's earlier boots, and checks that its current boot is distinct from
 //! them.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Incarnation, NodeId};
 
 use crate::base::Index;
@@ -17,19 +16,19 @@ use crate::kernel::{Memory, Violation};
 #[derive(Clone, Debug, Default)]
 pub(super) struct BootHistory {
     /// The processes that were restarted.
-    restarted: BTreeSet<Index>,
+    restarted: SortedSet<Index>,
     /// The restarted processes that can learn of their earlier boots only from other members.
-    unaware_of_earlier_boots: BTreeMap<Index, Exemption>,
+    unaware_of_earlier_boots: SortedMap<Index, Exemption>,
     /// For each process, the highest counter of each epoch that its current boot has used.
-    issued: BTreeMap<Index, BTreeMap<u64, u32>>,
+    issued: SortedMap<Index, SortedMap<u64, u32>>,
     /// All incarnations that any observer has reported for each id.
-    reported: BTreeMap<NodeId, BTreeSet<Incarnation>>,
+    reported: SortedMap<NodeId, SortedSet<Incarnation>>,
     /// The reported incarnations that belong to ended boots.
-    ended: BTreeMap<NodeId, BTreeSet<Incarnation>>,
+    ended: SortedMap<NodeId, SortedSet<Incarnation>>,
     /// The highest incarnation that each running observer has reported for each id.
-    highest: BTreeMap<(Index, NodeId), Incarnation>,
+    highest: SortedMap<(Index, NodeId), Incarnation>,
     /// Like `highest`, but only for incarnations of ended boots.
-    highest_ended: BTreeMap<(Index, NodeId), Incarnation>,
+    highest_ended: SortedMap<(Index, NodeId), Incarnation>,
 }
 
 impl BootHistory {

@@ -107,7 +107,7 @@ fn load_balancer_selects_a_backend_by_source_port() {
     };
 
     assert_eq!(to(SOCKET_PORT), to(SOCKET_PORT));
-    let found: BTreeSet<u32> = (0..50).map(|offset| to(SOCKET_PORT + offset)).collect();
+    let found: SortedSet<u32> = (0..50).map(|offset| to(SOCKET_PORT + offset)).collect();
     assert!(found.len() > 5, "{found:?}");
 }
 

@@ -227,7 +227,7 @@ fn voter_that_is_replaced_during_a_reduction_of_the_lease_elects_no_second_leade
             cluster.lan.run(100);
             assert!(cluster.leading_voters().len() <= 1);
         }
-        assert!(matches!(cluster.leading_voters()[..], [leader] if leader != former_leader));
+        core::assert_matches!(cluster.leading_voters()[..], [leader] if leader != former_leader);
     }
 }
 

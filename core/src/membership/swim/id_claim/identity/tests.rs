@@ -296,7 +296,7 @@ fn accusation_that_names_the_process_is_refuted_only_once() {
 fn clone_is_recognised_by_a_different_record_with_the_same_incarnation() {
     let mut identity = identity(5, 1);
     let other = record(identity.rank(), identity.incarnation());
-    assert!(matches!(identity.on_update_with_boot(other, addr(1), NOW), Reaction::Reseed { .. }));
+    core::assert_matches!(identity.on_update_with_boot(other, addr(1), NOW), Reaction::Reseed { .. });
     let same = UpdateWithBoot { differs: false, ..other };
     assert_eq!(identity.on_update_with_boot(same, addr(1), NOW), Reaction::Nothing);
     identity.advance();

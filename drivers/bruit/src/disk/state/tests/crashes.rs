@@ -2,12 +2,12 @@
 //!
 //! The next start must restore the acknowledged state, or report the damage and keep the files.
 
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use bruit_core::sorted::SortedMap;
 use bruit_core::{Generation, Generations, NodeId, Slot, state_file};
 
 use super::fake_disk::{FakeDisk, Files, Rng, SECTOR_BYTES};
@@ -48,7 +48,7 @@ type Process = (StateDir, RegisterWriter);
 struct Workload {
     disk: FakeDisk,
     /// The acknowledged content of each slot.
-    acknowledged: BTreeMap<Slot, Vec<u8>>,
+    acknowledged: SortedMap<Slot, Vec<u8>>,
     in_flight: Option<(Slot, Vec<u8>)>,
     /// The archived files that must exist.
     archived: Files,
@@ -243,7 +243,7 @@ impl Reboot<'_> {
         let needs_operator = restored.damaged.iter().any(|it| matches!(it, Trouble::Damaged { .. }));
         assert!(self.damage.is_some() || !needs_operator, "a crash counts as damage: {label}");
 
-        let mut slots: BTreeMap<_, _> = restored.slots.iter().cloned().collect();
+        let mut slots: SortedMap<_, _> = restored.slots.iter().cloned().collect();
         let log = slots.get_mut(&Slot::RegistersLog);
         let is_marked = log
             .is_some_and(|log| std::mem::take(&mut log[ROLLED_BACK_AT]) == 1 || !log.starts_with(&DISK_ID));
@@ -397,7 +397,7 @@ fn a_deleted_log_is_reported_even_after_a_further_snapshot() {
 
     for _ in 0..2 {
         let (mut dir, restored) = start(&disk, temp.path(), CLUSTER).expect("it starts");
-        assert!(matches!(restored.damaged[..], [Trouble::Damaged { .. }]), "{restored:?}");
+        std::assert_matches!(restored.damaged[..], [Trouble::Damaged { .. }], "{restored:?}");
         assert!(restored.slots.iter().all(|(slot, _)| *slot != Slot::RegistersLog));
         RegisterWriter::new(&mut dir).write(&dir, Slot::Registers, b"snapshot").expect("written");
     }

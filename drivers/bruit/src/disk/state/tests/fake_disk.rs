@@ -1,12 +1,14 @@
 //! A file system in memory that knows what a power loss may leave, and fails on demand.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::mpsc::Receiver;
 use std::sync::{Arc, Mutex, MutexGuard};
+
+use bruit_core::sorted::{SortedMap, SortedSet};
 
 use crate::disk::directory::DirLock;
 use crate::disk::state::file_system::{FileStatus, FileSystem, HeldFile, OpenFile};
@@ -31,7 +33,7 @@ impl Rng {
 struct Inode {
     cached: Vec<u8>,
     durable: Vec<u8>,
-    dirty_sectors: BTreeSet<usize>,
+    dirty_sectors: SortedSet<usize>,
 }
 
 impl Inode {
@@ -55,7 +57,7 @@ struct NameChange {
 }
 
 impl NameChange {
-    fn apply(&self, names: &mut BTreeMap<String, usize>) {
+    fn apply(&self, names: &mut SortedMap<String, usize>) {
         if let Some(name) = &self.removed {
             names.remove(name);
         }
@@ -66,8 +68,8 @@ impl NameChange {
 #[derive(Debug, Default)]
 pub(super) struct DiskState {
     inodes: Vec<Inode>,
-    names: BTreeMap<String, usize>,
-    durable_names: BTreeMap<String, usize>,
+    names: SortedMap<String, usize>,
+    durable_names: SortedMap<String, usize>,
     unflushed: Vec<NameChange>,
     /// The number of operations so far.
     pub(super) operations: usize,

@@ -43,7 +43,7 @@ fn hung_stop_note_neither_blocks_the_stop_nor_counts_as_a_failed_slot() {
 
     assert_eq!(result.recv_timeout(STALL_MAX), Ok(false));
     assert!(unwritten.slots().is_empty());
-    assert!(matches!(StateDir::open(dir.path(), NodeId(7)), Err(StateError::Locked(_))));
+    std::assert_matches!(StateDir::open(dir.path(), NodeId(7)), Err(StateError::Locked(_)));
 }
 
 #[test]
