@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that a voter of a release before 0.1.10 is refused. Usage: refusal.py EARLIER_BINARY NEW_BINARY."""
+"""Checks that a voter of a release before 0.2.0 is refused. Usage: refusal.py EARLIER_BINARY NEW_BINARY."""
 
 import sys
 from pathlib import Path
@@ -25,10 +25,10 @@ def main() -> None:
             agent.start(new)
 
         log = first.directory / f"{first.name}.log"
-        until("the warning names the remedy", lambda: "0.1.10" in log.read_text())
+        until("the warning names the remedy", lambda: "before 0.2.0" in log.read_text())
         until("the register is kept", lambda: first.run("register", "get", "key").stdout.strip() == "kept")
         assert is_granted(first, "50s"), "the two upgraded voters grant no lock"
-        print(*(line for line in log.read_text().splitlines() if "0.1.10" in line), sep="\n")
+        print(*(line for line in log.read_text().splitlines() if "before 0.2.0" in line), sep="\n")
 
         second.kill()
         until("the quorum ends", lambda: not is_granted(first, "3s"))

@@ -444,8 +444,6 @@ pub enum Rejected {
     LinkCongested,
     /// A write of several registers is empty, has a TTL, or has a condition that belongs to no key.
     InvalidRegisterWrite,
-    /// This voter runs release 0.1.10, which cannot apply the register request.
-    OutdatedVoter(NodeId),
     /// A [transient](crate::Write::transient) value was written to the KV store.
     TransientValue,
 }
@@ -696,12 +694,6 @@ impl Rejected {
                 "invalid write: it must change at least one register, registers do not expire, and each condition \
                  belongs to a key"
             ),
-            Self::OutdatedVoter(id) => write!(
-                f,
-                "outdated voter: {} runs 0.1.10; upgrade all voters before you write several registers at once, write more \
-                 than 960 bytes, or limit a list",
-                name_of(*id)
-            ),
             Self::TransientValue => {
                 write!(f, "the KV store has no transient values; write this one to the member map")
             }
@@ -754,7 +746,7 @@ debug_with_message! {
     LockTtl NotNew ShardsOpen NoShards ReservedName
     UnissuedToken RecoveryNeedsLeader RecoveryNotNeeded NothingToRecover RecoveryAmbiguous AwaitingVoters
     ShardsClosed CannotForward MissingLayer CannotVote VoterAlive LinkCongested InvalidRegisterWrite
-    OutdatedVoter TransientValue
+    TransientValue
 }
 
 impl core::error::Error for Rejected {}

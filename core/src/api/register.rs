@@ -11,7 +11,7 @@ use crate::api::expect::Expect;
 use crate::api::write::Write;
 use crate::base::id::{NodeId, Version, hash64};
 use crate::base::key::ENTRY_BYTES;
-use crate::base::limits::{KEY_BYTES_MAX, REGISTER_BYTES_MAX, REPLICAS_MAX, SHORT_REGISTER_BYTES};
+use crate::base::limits::{KEY_BYTES_MAX, REGISTER_BYTES_MAX, REPLICAS_MAX};
 use crate::base::text::join_names;
 
 /// The most bytes that a message needs for one of several writes, besides its key and its value.
@@ -216,12 +216,6 @@ impl RegisterRequest {
                 RegisterOp::Write(writes) => writes.iter().map(encoded_bytes).sum(),
                 RegisterOp::Get | RegisterOp::Delete | RegisterOp::List | RegisterOp::ListFirst(_) => 0,
             }
-    }
-
-    /// Returns whether a voter of 0.1.10 would drop the request, or refuse its log entry.
-    pub(crate) fn needs_upgraded_voters(&self) -> bool {
-        matches!(self.op, RegisterOp::Write(_) | RegisterOp::ListFirst(_))
-            || self.payload_bytes() > SHORT_REGISTER_BYTES
     }
 
     /// Checks the size and the form of the request. [`Command::Register`](crate::Command::Register) does so too.

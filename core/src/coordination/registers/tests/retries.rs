@@ -6,7 +6,6 @@ use std::vec::Vec;
 
 use crate::api::action::Notice;
 use crate::api::config::RegistersConfig;
-use crate::api::error::Rejected;
 use crate::api::generation::Generation;
 use crate::base::id::NodeId;
 use crate::base::rng::{Rng, Stream};
@@ -26,9 +25,7 @@ use crate::membership::swim::Attempt;
 const LEADER: NodeId = NodeId(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-struct AllLive {
-    outdated_voter: Option<NodeId>,
-}
+struct AllLive;
 
 impl Directory for AllLive {
     fn live_boot(&self, _: NodeId) -> Option<u64> {
@@ -37,10 +34,6 @@ impl Directory for AllLive {
 
     fn unloaded_round_trip(&self, _: NodeId) -> Option<Duration> {
         None
-    }
-
-    fn outdated_voter(&self) -> Option<NodeId> {
-        self.outdated_voter
     }
 
     fn table_holders(&self) -> Vec<NodeId> {
@@ -79,7 +72,7 @@ pub(super) fn with_env(secs: u64, call: impl FnOnce(&mut Env<'_>)) -> Output {
         leader: Some((LEADER, 1)),
         voters: &[NodeId(1), LEADER, NodeId(3)],
         is_in_use: true,
-        directory: &AllLive { outdated_voter: None },
+        directory: &AllLive,
         settings: &RegistersConfig::default(),
         limits: &Limits::DEFAULT,
         request_timeout: REQUEST_TIMEOUT,
@@ -183,25 +176,4 @@ fn repeated_handovers_after_failed_transfers_try_each_voter() {
         with_env(hour * 3_600, |env| successors.extend(failed.successor(&rounds, env)));
     }
     assert_eq!(successors, [3, 2, 3].map(NodeId));
-}
-
-// Rule I17.
-#[test]
-fn long_write_is_rejected_for_an_outdated_voter_that_becomes_known_after_its_submission() {
-    let mut client = Client::default();
-    for value in [std::vec![0; 2_000], std::vec![0; 10]] {
-        client.submit(RegisterRequest::put("key", value), Time::ZERO + REQUEST_TIMEOUT, Duration::ZERO);
-    }
-    assert_eq!(with_env(0, |env| client.step(env)).notices, []);
-
-    let out = with_env(1, |env| {
-        env.directory = &AllLive { outdated_voter: Some(NodeId(3)) };
-        client.reset_if_leader_changed(env);
-        client.on_reply(LEADER, serving(), env);
-        client.step(env);
-    });
-
-    let rejected = Err(Rejected::OutdatedVoter(NodeId(3)).into());
-    assert_eq!(out.notices, [Notice::Register { id: super::RequestId(1), result: rejected }]);
-    core::assert_matches!(out.messages[..], [(LEADER, Message::Request { seq: 2, .. }, _)]);
 }

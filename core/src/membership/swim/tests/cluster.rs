@@ -433,7 +433,7 @@ fn member_of_an_unsupported_release_is_reported_and_its_data_is_dropped() {
 fn member_with_an_incompatible_protocol_is_hidden_until_it_is_purged() {
     let mut lan = Lan::new(3);
     let mut config = Config::lan("test");
-    config.membership.protocol = (2, 2);
+    config.membership.protocol = (3, 3);
     lan.start(boot(4, 1), &config);
     lan.run(3_000);
 

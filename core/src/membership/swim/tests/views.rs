@@ -143,7 +143,7 @@ fn notices_match_view_after_restart_with_incompatible_protocol() {
 
     lan.nodes.remove(&3);
     let mut config = Config::lan("test");
-    config.membership.protocol = (2, 2);
+    config.membership.protocol = (3, 3);
     lan.start(boot(3, 5), &config);
     lan.run(30_000);
 
@@ -376,7 +376,7 @@ fn purging_member_cancels_flap_damping_timer() {
     // Member 3 briefly runs with an incompatible protocol, and is then purged.
     lan.nodes.remove(&3);
     let mut other = config.clone();
-    other.membership.protocol = (2, 2);
+    other.membership.protocol = (3, 3);
     lan.start(boot(3, 5), &other);
     lan.run(2_000);
     lan.nodes.remove(&3);

@@ -166,7 +166,7 @@ fn text(notice: &Notice<'_>, known: &Known<impl Fn(NodeId) -> String>) -> String
         Notice::Departed { acknowledged, alone } => left(*acknowledged, *alone).to_owned(),
         Notice::ConfigMismatch { id, field } => format!("{} has a different value for {field}", label(*id)),
         Notice::OtherProtocol { name, addr, protocol: (0, 0), .. } => format!(
-            "{} at {addr} runs a release before 0.1.10, so this member refuses it; upgrade it to 0.1.10 first",
+            "{} at {addr} runs a release before 0.2.0, so this member refuses it; upgrade it to 0.2.0 first",
             harmless(name)
         ),
         Notice::OtherProtocol { name, addr, protocol: (min, max), .. } => {
