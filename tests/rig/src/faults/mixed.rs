@@ -154,19 +154,11 @@ impl Builder {
         if self.random.chance(300_000) {
             self.lease_terms();
         }
-        self.skip_draw();
-        self.skip_draw();
 
         self.await_leaders();
         self.name_voters(850_000);
         self.quick_restarts(Focus::Restarts);
         self.lock_load(self.plan.safety + self.lease() * 13);
-    }
-
-    /// Discards one random number. The golden hashes and the mutants name plans by their seeds, and the following
-    /// draws must keep their values.
-    fn skip_draw(&mut self) {
-        self.random.chance(500_000);
     }
 
     fn add_stress(&mut self, has_faults: bool) {

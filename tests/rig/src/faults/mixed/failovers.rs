@@ -34,7 +34,6 @@ impl Builder {
         if !has_faults {
             return self.resign_in_stable_cluster();
         }
-        self.skip_draw();
         if self.random.chance(600_000) {
             self.failovers();
         }

@@ -22,9 +22,6 @@ impl Builder {
         let main_stream = core::mem::replace(&mut self.random, Random::of(self.plan.seed, Purpose::Mixed, 5));
         self.act(Duration::ZERO, Op::HealQuorumFirst);
 
-        if self.has_leases() {
-            self.skip_draw();
-        }
         if self.has_leases() && self.random.chance(250_000) {
             self.checked_voter_change();
         }
