@@ -88,7 +88,6 @@ impl From<io::Error> for Failure {
 }
 
 /// Runs the command `bruit-sim`.
-#[must_use]
 pub fn main() -> ExitCode {
     run_program(dispatch).into()
 }

@@ -3,7 +3,7 @@
 mod program;
 mod report;
 
-use program::{assert_usage_error, assert_well_formed, command, run, temp_path};
+use program::{assert_usage_error, command, run, temp_path};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_bruit-sim");
 
@@ -304,4 +304,21 @@ fn sweep_names_each_failing_seed_of_a_scenario() {
         "{text}"
     );
     assert!(run(&["sweep", "--scenario", "pair", "--seeds", "0..2"]).status.success());
+}
+
+/// Asserts that each element is closed, and in the right order.
+#[track_caller]
+fn assert_well_formed(svg: &str) {
+    let mut open = Vec::new();
+    for tag in svg.split('<').skip(1) {
+        let (tag, text) = tag.split_once('>').expect("each tag ends");
+        assert!(!text.contains('>') && tag.matches('"').count() % 2 == 0, "{tag}");
+        let name = tag.split_whitespace().next().expect("each tag has a name");
+        if let Some(name) = name.strip_prefix('/') {
+            assert_eq!(open.pop(), Some(name));
+        } else if !tag.ends_with('/') {
+            open.push(name);
+        }
+    }
+    assert!(open.is_empty(), "{open:?}");
 }

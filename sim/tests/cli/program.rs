@@ -25,20 +25,3 @@ pub(crate) fn assert_usage_error(arguments: &[&str], part: &str) {
     assert_eq!(output.status.code(), Some(3), "{text}");
     assert!(text.contains(part), "{text}");
 }
-
-/// Asserts that each element is closed, and in the right order.
-#[track_caller]
-pub(crate) fn assert_well_formed(svg: &str) {
-    let mut open = Vec::new();
-    for tag in svg.split('<').skip(1) {
-        let (tag, text) = tag.split_once('>').expect("each tag ends");
-        assert!(!text.contains('>') && tag.matches('"').count() % 2 == 0, "{tag}");
-        let name = tag.split_whitespace().next().expect("each tag has a name");
-        if let Some(name) = name.strip_prefix('/') {
-            assert_eq!(open.pop(), Some(name));
-        } else if !tag.ends_with('/') {
-            open.push(name);
-        }
-    }
-    assert!(open.is_empty(), "{open:?}");
-}

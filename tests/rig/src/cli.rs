@@ -60,7 +60,6 @@ enum Command {
 }
 
 /// Runs the command.
-#[must_use]
 pub fn main() -> ExitCode {
     bruit_sim::cli::run_program(dispatch).into()
 }

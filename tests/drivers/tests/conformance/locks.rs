@@ -178,7 +178,7 @@ pub(crate) fn each_local_lock_user_has_its_own_ttl(kinds: [DriverKind; 3]) {
     let ttl = || b.read(|node| node.locks().ttl("job"));
     let first = request(&b);
     for invalid in [Duration::from_millis(1), LEASE * 4] {
-        std::assert_matches!(Lock::with_ttl(&b, invalid), Err(Rejected::LockTtl { .. }), "{invalid:?}");
+        assert!(matches!(Lock::with_ttl(&b, invalid), Err(Rejected::LockTtl { .. })), "{invalid:?}");
     }
 
     let second = Lock::with_ttl(&b, LEASE * 2).expect("the TTL is in range");
@@ -229,7 +229,7 @@ pub(crate) fn the_new_cluster_option_is_rejected_after_a_restart([kind, ..]: [Dr
     node.leave(TIMEOUT).expect("the node is running");
     drop(node);
 
-    std::assert_matches!(kind.start_at("127.0.0.1:0", "a", options), Err(StartError::NotNew));
+    assert!(matches!(kind.start_at("127.0.0.1:0", "a", options), Err(StartError::NotNew)));
 }
 
 pub(crate) fn acquire_succeeds_only_once_the_lock_is_held(kinds: [DriverKind; 3]) {

@@ -1,6 +1,6 @@
 //! Tests of the `bruit-rig` command.
 
-use crate::program::{assert_usage_error, assert_well_formed, run, temp_path};
+use crate::program::{assert_usage_error, run, temp_path};
 
 #[test]
 fn usage_error_includes_its_cause() {

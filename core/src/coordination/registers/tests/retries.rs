@@ -4,7 +4,6 @@
 use core::time::Duration;
 use std::vec::Vec;
 
-use crate::api::action::Notice;
 use crate::api::config::RegistersConfig;
 use crate::api::generation::Generation;
 use crate::base::id::NodeId;
