@@ -15,8 +15,11 @@ use crate::scenario::{self, Scenario};
 /// Returns the path and text of the source files of the checks, the kernel and the oracle.
 fn sources() -> Vec<(PathBuf, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut directories =
-        vec![root.join("checks"), root.join("../test/src/kernel"), root.join("faults/oracle")];
+    let mut directories = vec![
+        root.join("checks"),
+        root.join("../test/src/kernel"),
+        root.join("../tests/rig/src/faults/oracle"),
+    ];
     let mut found = Vec::new();
 
     while let Some(directory) = directories.pop() {

@@ -56,10 +56,9 @@ impl AgentOption {
         format!("BRUIT_{}", self.name().replace('-', "_").to_uppercase())
     }
 
-    /// Returns whether the option is either on or off. Its flag has no value, or an optional one if it is on by
-    /// default.
+    /// Returns whether the option is either on or off. Its flag has a value only if it is on by default.
     pub(super) fn is_switch(&self) -> bool {
-        !self.takes_values() || self.0.is_require_equals_set()
+        !self.takes_values() || self.0.get_value_names().is_some_and(|names| names == ["BOOL"])
     }
 
     pub(super) fn takes_values(&self) -> bool {

@@ -32,8 +32,12 @@ const LIMITS: &[(&str, i64, i64)] = &[
     ("op = 'open-shards', name = 's', count = #", 1, 0),
     ("op = 'key-file', keys = [#]", 3, 4),
     ("op = 'clock-rate', node = 'n1', ppm = #", -1_000_000, -1_000_001),
-    ("op = 'cut', cut.bridge = { left = '', right = 'n#' }", 3, 4),
-    ("op = 'cut', cut.isolate.nodes = 'n1', gray = { loss_ppm = #, delay = '0s' }", 1_000_000, 1_000_001),
+    ("op = 'partition', cut.bridge = { left = '', right = 'n#' }", 3, 4),
+    (
+        "op = 'partition', cut.isolate.nodes = 'n1', gray = { loss_ppm = #, delay = '0s' }",
+        1_000_000,
+        1_000_001,
+    ),
     (
         "op = 'network', network.links = [{ from = 'n1', to = 'n2', link.corrupt_ppm = # }]",
         1_000_000,

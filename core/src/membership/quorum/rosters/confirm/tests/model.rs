@@ -13,6 +13,8 @@
 use std::collections::HashSet;
 use std::vec::Vec;
 
+use smallvec::SmallVec;
+
 use crate::membership::quorum::rosters::confirm::is_confirmed_by;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,11 +86,11 @@ enum Founders {
     None,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct World {
-    members: Vec<Member>,
+    members: SmallVec<Member, 4>,
     /// All rosters, in the order of their publication.
-    rosters: Vec<Roster>,
+    rosters: SmallVec<Roster, 7>,
     /// The roster whose voters all members are configured with.
     listed: u8,
     losses_left: u8,
@@ -307,27 +309,73 @@ impl World {
         };
         self.listed = (0..self.len()).rfind(has_gained).unwrap_or(self.listed);
     }
+
+    /// Forgets a founder's seat in each roster that it has passed. Only a loss lets the member return to such a
+    /// roster, and that loss ends the seat anyway.
+    fn forget_used_seats(&mut self) {
+        for index in 0..self.members.len() {
+            let member = self.members[index];
+            let ahead: u8 =
+                (0..self.len()).map(|roster| u8::from(self.prefers(member, roster)) << roster).sum();
+            self.members[index].founder_of &= ahead;
+        }
+    }
+
+    /// Returns the world in few bits, without its remaining losses.
+    fn key(&self) -> [u128; 2] {
+        let mut members = u128::from(self.listed);
+        for &Member { votes_in, founder_of, roster } in &self.members {
+            members = members << 24
+                | u128::from(u32::from_le_bytes([votes_in, founder_of, roster.unwrap_or(u8::MAX), 0]));
+        }
+
+        let mut rosters = 1;
+        for &Roster { generation, number, hash, founding, side } in &self.rosters {
+            for (field, bits) in
+                [(generation, 2), (number, 4), ((hash + 8).cast_unsigned(), 4), (founding, 3), (side, 2)]
+            {
+                assert!(field < 1 << bits);
+                rosters = rosters << bits | u128::from(field);
+            }
+        }
+        [members, rosters]
+    }
 }
 
 fn find_two_leaders(bounds: Bounds, rule: Rule) -> Option<World> {
     let start = World {
-        members: vec![Member::default(); bounds.members],
-        rosters: Vec::new(),
+        members: core::iter::repeat_n(Member::default(), bounds.members).collect(),
+        rosters: SmallVec::new(),
         listed: 0,
         losses_left: bounds.losses,
     };
     let mut seen = HashSet::new();
-    let mut open = vec![start];
+    let keeps_seats = matches!(rule, Rule::FoundersSurviveWipes | Rule::FoundersSurviveDamage);
 
-    while let Some(world) = open.pop() {
-        if world.has_two_leaders() {
-            return Some(world);
-        }
-        for mut next in world.successors(bounds, rule) {
-            next.update_list(&world);
-            next.members.sort_unstable();
-            if seen.insert(next.clone()) {
-                open.push(next);
+    // A world can do all that the same one with fewer remaining losses can, so the search postpones each loss.
+    let mut after_loss = vec![start];
+    while !after_loss.is_empty() {
+        let mut open = core::mem::take(&mut after_loss);
+        open.retain(|world| seen.insert(world.key()));
+        let mut postponed = HashSet::new();
+
+        while let Some(world) = open.pop() {
+            if world.has_two_leaders() {
+                return Some(world);
+            }
+            for mut next in world.successors(bounds, rule) {
+                next.update_list(&world);
+                if !keeps_seats {
+                    next.forget_used_seats();
+                }
+                next.members.sort_unstable();
+
+                let key = next.key();
+                if next.losses_left == world.losses_left {
+                    open.extend(seen.insert(key).then_some(next));
+                } else if !seen.contains(&key) && postponed.insert(key) {
+                    after_loss.push(next);
+                }
             }
         }
     }
