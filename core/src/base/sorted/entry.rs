@@ -1,6 +1,20 @@
 //! The place of one key in a map.
 
-use super::map::{Position, SortedMap};
+use super::iter::Position;
+use super::map::SortedMap;
+
+impl<K: Ord, V> SortedMap<K, V> {
+    pub fn entry(&mut self, key: K) -> Entry<'_, K, V> {
+        match self.search(&key) {
+            Ok(position) => Entry::Occupied(OccupiedEntry { map: self, position }),
+            Err(position) => Entry::Vacant(VacantEntry { map: self, position, key }),
+        }
+    }
+
+    pub fn first_entry(&mut self) -> Option<OccupiedEntry<'_, K, V>> {
+        if self.is_empty() { None } else { Some(OccupiedEntry { map: self, position: (0, 0) }) }
+    }
+}
 
 #[derive(Debug)]
 pub enum Entry<'a, K, V> {

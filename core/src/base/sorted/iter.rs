@@ -2,7 +2,8 @@
 
 use alloc::vec::Vec;
 
-use super::map::Position;
+/// The index of a chunk, and that of an entry in it.
+pub(super) type Position = (usize, usize);
 
 #[derive(Debug)]
 pub struct Range<'a, K, V> {

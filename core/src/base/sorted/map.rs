@@ -6,14 +6,10 @@ use core::cmp::Ordering;
 use core::mem;
 use core::ops::{Bound, RangeBounds};
 
-use super::entry::{Entry, OccupiedEntry, VacantEntry};
-use super::iter::{Iter, Keys, Range};
+use super::iter::{Iter, Keys, Position, Range};
 
 /// Longer chunks make an insertion move more entries, and shorter ones make a split move more chunks.
 pub(super) const CHUNK_MAX: usize = 64;
-
-/// The index of a chunk, and that of an entry in it.
-pub(super) type Position = (usize, usize);
 
 #[derive(Clone)]
 pub struct SortedMap<K, V> {
@@ -73,10 +69,6 @@ impl<K, V> SortedMap<K, V> {
 
     pub fn last_key_value(&self) -> Option<(&K, &V)> {
         self.iter().next_back()
-    }
-
-    pub fn first_entry(&mut self) -> Option<OccupiedEntry<'_, K, V>> {
-        if self.is_empty() { None } else { Some(OccupiedEntry { map: self, position: (0, 0) }) }
     }
 
     pub fn pop_first(&mut self) -> Option<(K, V)> {
@@ -187,7 +179,7 @@ impl<K: Ord, V> SortedMap<K, V> {
     /// Returns the position of a key, or else the one at which to insert it. Only a key that follows all others gets
     /// the position after the end of a chunk.
     // Plain loops compile to less code than `binary_search_by` with its closures.
-    fn search<Q: Ord + ?Sized>(&self, key: &Q) -> Result<Position, Position>
+    pub(super) fn search<Q: Ord + ?Sized>(&self, key: &Q) -> Result<Position, Position>
     where
         K: Borrow<Q>,
     {
@@ -255,13 +247,6 @@ impl<K: Ord, V> SortedMap<K, V> {
                 self.insert_at(position, key, value);
                 None
             }
-        }
-    }
-
-    pub fn entry(&mut self, key: K) -> Entry<'_, K, V> {
-        match self.search(&key) {
-            Ok(position) => Entry::Occupied(OccupiedEntry { map: self, position }),
-            Err(position) => Entry::Vacant(VacantEntry { map: self, position, key }),
         }
     }
 

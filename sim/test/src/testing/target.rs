@@ -5,13 +5,13 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use bruit_core::{Config, ElectionMode, Node, Notice};
+use bruit_core::{ElectionMode, Node, Notice};
 
 use super::final_states::FinalStates;
 use super::nodes::NodeSettings;
-use super::options::Options;
 use super::run::{Observers, Runner, Target};
-use super::{DEPLOYMENT_FAULTS, FAULTS, Failure, Summary, failure};
+use super::setup::Setup;
+use super::{DEPLOYMENT_FAULTS, Failure, Summary, failure};
 use crate::base::Index;
 use crate::faults::fuzzed::Scripts;
 use crate::faults::{Act, Kind, Plan, app};
@@ -19,36 +19,9 @@ use crate::kernel::{Op, SharedState, Sim};
 use crate::process::resources::QUEUE_BYTES;
 use crate::process::{Process, Untyped};
 
-type NewState = Arc<dyn Fn() -> SharedState + Send + Sync>;
 /// Creates an application, and combines it with a node and the notices that the node has already emitted.
 type NewProcess =
     Arc<dyn Fn(&SharedState, Node, &Arc<Scripts>, &[Notice<'static>]) -> Box<dyn Process> + Send + Sync>;
-
-/// The settings of a test.
-#[derive(Clone)]
-pub(super) struct Setup {
-    pub(super) new_state: NewState,
-    pub(super) options: Options,
-    pub(super) config: Config,
-    pub(super) voters: u32,
-    pub(super) is_stressed: bool,
-    pub(super) link_kbit: u32,
-    pub(super) event_cost: Duration,
-}
-
-impl Setup {
-    pub(super) fn new(new_state: NewState) -> Self {
-        Self {
-            new_state,
-            options: Options::new(FAULTS.to_vec(), Some(Duration::ZERO)),
-            config: Config::lan("test"),
-            voters: 0,
-            is_stressed: false,
-            link_kbit: 0,
-            event_cost: Duration::ZERO,
-        }
-    }
-}
 
 pub(super) struct AppTest<'a> {
     pub(super) setup: &'a Setup,
