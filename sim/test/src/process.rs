@@ -171,12 +171,12 @@ impl Process for Node {
         Some(self.to_bytes())
     }
 
-    #[cfg(feature = "replay")]
+    #[cfg(any(test, feature = "replay"))]
     fn resume(bytes: &[u8]) -> Option<Self> {
         Self::from_bytes(bytes)
     }
 
-    #[cfg(not(feature = "replay"))]
+    #[cfg(not(any(test, feature = "replay")))]
     fn resume(_: &[u8]) -> Option<Self> {
         panic!("a node cannot be resumed from its snapshot; enable the feature `replay` of bruit-test");
     }

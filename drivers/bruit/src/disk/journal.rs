@@ -21,18 +21,18 @@
 
 mod error;
 mod frames;
-#[cfg(feature = "replay")]
+#[cfg(any(test, feature = "replay"))]
 mod listing;
-#[cfg(feature = "replay")]
+#[cfg(any(test, feature = "replay"))]
 mod reader;
 mod record;
 mod release;
 mod writer;
 
 pub use error::JournalError;
-#[cfg(feature = "replay")]
+#[cfg(any(test, feature = "replay"))]
 pub use listing::{Entry, Listing};
-#[cfg(feature = "replay")]
+#[cfg(any(test, feature = "replay"))]
 pub use reader::{Item, Report, Step, replay, replay_or_list, replay_or_list_with};
 pub(crate) use writer::PendingJournal;
 pub use writer::{Journal, JournalSettings};
@@ -70,5 +70,4 @@ fn segments(dir: &std::path::Path) -> std::io::Result<Vec<u32>> {
 }
 
 #[cfg(test)]
-#[cfg(feature = "replay")]
 mod tests;

@@ -122,3 +122,23 @@ fn distinguished_name(name: AnyRef<'_>) -> Option<String> {
     }
     Some(attributes.join(", "))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_lists_its_attributes_in_order() {
+        let name = b"\x30\x18\x31\x0a\x30\x08\x06\x03\x55\x04\x0a\x0c\x01a\x31\x0a\x30\x08\x06\x03\x55\x04\x03\x0c\x01b";
+        let name = AnyRef::from_der(name).expect("the encoding is valid");
+        assert_eq!(distinguished_name(name).as_deref(), Some("O=a, CN=b"));
+    }
+
+    #[test]
+    fn both_kinds_of_time_are_read() {
+        let year = |der: &[u8]| Some(time(AnyRef::from_der(der).ok()?)?.year());
+        assert_eq!(year(b"\x17\x0d490101000000Z"), Some(2049));
+        assert_eq!(year(b"\x18\x0f99991231235959Z"), Some(9999));
+        assert_eq!(year(b"\x17\x0d500101000000Z"), Some(1970), "1950 precedes the Unix epoch");
+    }
+}
