@@ -18,7 +18,7 @@ fn sources() -> Vec<(PathBuf, String)> {
     let mut directories = vec![
         root.join("checks"),
         root.join("../test/src/kernel"),
-        root.join("../tests/rig/src/faults/oracle"),
+        root.join("../../tests/rig/src/faults/oracle"),
     ];
     let mut found = Vec::new();
 
