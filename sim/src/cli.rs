@@ -177,7 +177,7 @@ impl FromStr for Seeds {
 /// The maximum size of a scenario or a plan, in MiB.
 const FILE_MIB_MAX: u64 = 32;
 
-/// Reads and decodes a text file of at most [`FILE_MIB_MAX`].
+/// Reads and decodes a text file of at most `FILE_MIB_MAX`.
 pub fn read_text(path: &Path) -> Result<String, String> {
     let max = FILE_MIB_MAX << 20;
     let mut bytes = Vec::new();

@@ -39,7 +39,7 @@ pub enum Section {
     Op,
     /// Settings that differ from those of the preset.
     Setting,
-    /// The effect counters of [`Applied`](crate::Applied).
+    /// The effect counters of [`Applied`](bruit_sim::Applied).
     Effect,
     /// Dropped datagrams, by reason.
     Drop,
