@@ -62,7 +62,7 @@ fn the_scheduler_skips_no_job() {
 /// Runs the scheduler test in a new process, and returns the distinct trace hashes that it prints.
 fn traces_of_a_process(seeds: usize) -> Vec<String> {
     let output = Command::new(std::env::current_exe().unwrap())
-        .args(["--ignored", "--show-output", "--exact", "services::the_scheduler_skips_no_job"])
+        .args(["--ignored", "--show-output", "--exact", "applications::services::the_scheduler_skips_no_job"])
         .env("BRUIT_SEED", format!("0..{seeds}"))
         .env_remove("RUST_TEST_NOCAPTURE")
         .output()

@@ -23,7 +23,7 @@ fn quick<F: Future<Output: Exit> + 'static>(service: impl Fn(Host) -> F + Send +
 /// Runs an ignored test of this module in a new process, because warnings bypass the harness's capture.
 fn stderr_of(test: &str) -> String {
     let output = Command::new(std::env::current_exe().unwrap())
-        .args(["--ignored", "--exact", &format!("services::diagnostics::{test}")])
+        .args(["--ignored", "--exact", &format!("applications::services::diagnostics::{test}")])
         .env_remove("BRUIT_SEED")
         .output()
         .unwrap();

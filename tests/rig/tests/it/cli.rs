@@ -45,7 +45,7 @@ fn saved_plan_produces_the_same_run_as_its_seed() {
     let read = run(&["replay", "--from", path]);
     assert_eq!(String::from_utf8_lossy(&generated.stdout), String::from_utf8_lossy(&read.stdout));
     assert_eq!(generated.status.code(), read.status.code());
-    assert_eq!(run(&["run", path]).stdout, run(&["run", "--seed", "11"]).stdout);
+    assert_eq!(run(&["run", path]).stdout, run(&["run", "11"]).stdout);
 
     let text = String::from_utf8(printed.stdout).expect("the text is UTF-8");
     let mut plan: serde_json::Value = serde_json::from_str(&text).expect("a plan");
