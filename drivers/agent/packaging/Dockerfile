@@ -14,8 +14,8 @@ COPY . .
 # The binary is static, so that other images can copy it.
 RUN target=$(uname -m)-unknown-linux-musl \
  && rustup target add "$target" \
- && cargo build --profile dist --locked -p bruit-agent --bin bruit --target "$target" \
- && cp "target/$target/dist/bruit" /bruit
+ && cargo build --release --locked -p bruit-agent --bin bruit --target "$target" \
+ && cp "target/$target/release/bruit" /bruit
 
 # To use an existing binary instead of compiling, pass its directory: --build-context binary=DIR
 FROM scratch AS binary
