@@ -8,8 +8,10 @@ use bruit::tokio::{Expect, Registers};
 
 pub(crate) type Config = BTreeMap<String, Vec<u8>>;
 
-fn parts(rows: &BTreeMap<String, Register>, prefix: &str) -> Config {
-    rows.iter().filter_map(|(key, row)| Some((key.strip_prefix(prefix)?.into(), row.value.clone()))).collect()
+fn parts<'a>(rows: impl IntoIterator<Item = (&'a String, &'a Register)>, prefix: &str) -> Config {
+    rows.into_iter()
+        .filter_map(|(key, row)| Some((key.strip_prefix(prefix)?.into(), row.value.clone())))
+        .collect()
 }
 
 /// Replaces the configuration, or with `None` restores the previous one. A concurrent change causes a conflict.

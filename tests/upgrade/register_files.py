@@ -51,6 +51,32 @@ def expect_no_loss(step: str, agents: list[Agent], acknowledged: list[str]) -> N
     print(f"{step}: all {count} acknowledged writes are present")
 
 
+def expect_long_values_and_watches(step: str, agents: list[Agent]) -> None:
+    """A long value works, unless its member and the leader run different releases. A watch always does."""
+    leader = until(f"{step}: a leader", lambda: next((a for a in agents if a.name == agents[0].leader()), None))
+    assert leader is not None
+    for agent in agents:
+        value = f"{step} {agent.name} " + "v" * 5_000
+        watch = agent.stream("register_watch", prefix="watched")
+        result = agent.run("register", "put", "long", value)
+        if agent.binary == leader.binary:
+            assert agent.call("register_get", key="long")["register"]["value"]["text"] == value, result.stderr
+        else:
+            assert result.returncode == 4 and leader.name in result.stderr, result
+
+        next(reply for reply in watch if "registers" in reply)
+        assert leader.call("register_put", key="watched", value={"text": value[:100]})
+        assert next(watch)["registers"][0]["value"]["text"] == value[:100]
+
+
+def expect_concurrent_lists(step: str, agents: list[Agent]) -> None:
+    """A leader of the old release keeps only one list for each member."""
+    for agent in agents:
+        with ThreadPoolExecutor(8) as pool:
+            lists = [pool.submit(agent.call, "register_list", prefix="") for _ in range(8)]
+        assert all("registers" in listed.result() for listed in lists), f"{step}: a list of {agent.name} fails"
+
+
 def start_all(agents: list[Agent], binary: Path) -> None:
     for agent in agents:
         agent.start(binary)
@@ -68,6 +94,8 @@ def main() -> None:
         for agent in agents:
             agent.restart(new)
             expect_no_loss(f"upgrade of {agent.name}", agents, acknowledged)
+            expect_long_values_and_watches(f"upgrade of {agent.name}", agents)
+            expect_concurrent_lists(f"upgrade of {agent.name}", agents)
 
     with cluster(old) as agents, writers(agents) as acknowledged:
         expect_no_loss("old release", agents, acknowledged)

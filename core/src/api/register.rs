@@ -11,7 +11,7 @@ use crate::api::expect::Expect;
 use crate::api::write::Write;
 use crate::base::id::{NodeId, Version, hash64};
 use crate::base::key::ENTRY_BYTES;
-use crate::base::limits::{KEY_BYTES_MAX, REGISTER_BYTES_MAX, REPLICAS_MAX};
+use crate::base::limits::{KEY_BYTES_MAX, REGISTER_BYTES_MAX, REPLICAS_MAX, SHORT_REGISTER_BYTES};
 use crate::base::text::join_names;
 
 /// The most bytes that a message needs for one of several writes, besides its key and its value.
@@ -347,6 +347,14 @@ pub enum RegisterState {
     LeaderSilent(NodeId),
     /// This leader serves requests, but more were waiting than it could finish in time.
     Overloaded(NodeId),
+    /// The request has waited on this member, which had more requests than it could have in flight.
+    MemberBacklog,
+    /// The request has waited on this member, behind earlier writes or updates of its key.
+    KeyBacklog,
+    /// A long value or a list has not crossed the link between this member and this leader in time.
+    SlowTransfer(NodeId),
+    /// This leader runs release 0.2.0, with which this member exchanges no long values.
+    OutdatedLeader(NodeId),
 }
 
 impl RegisterState {
@@ -373,6 +381,23 @@ impl RegisterState {
             ),
             Self::Overloaded(leader) => alloc::format!(
                 "the leader {} is overloaded; send fewer requests, or allow them more time",
+                name_of(*leader)
+            ),
+            Self::MemberBacklog => {
+                "waiting in this member's queue of requests; send fewer from this member, or allow them more time"
+                    .into()
+            }
+            Self::KeyBacklog => {
+                "waiting behind this member's earlier writes to the key; write it less often, or allow more time"
+                    .into()
+            }
+            Self::SlowTransfer(leader) => alloc::format!(
+                "waiting for a long value or list on the link to the leader {}; check that link, transfer less \
+                 at a time, or allow more time",
+                name_of(*leader)
+            ),
+            Self::OutdatedLeader(leader) => alloc::format!(
+                "outdated leader: values above {SHORT_REGISTER_BYTES} bytes need a newer release on {}; upgrade it",
                 name_of(*leader)
             ),
             Self::NeedsRecovery(ids) => alloc::format!(

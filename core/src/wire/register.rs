@@ -7,7 +7,24 @@ use super::codec::{Body, Put, Reader};
 use super::error::DecodeError;
 
 /// The names of the messages in traces, indexed by their first byte.
-const MESSAGE_NAMES: [&str; 7] = ["request", "poll", "reply", "prepare", "accept", "ack", "transfer"];
+const MESSAGE_NAMES: [&str; 16] = [
+    "request",
+    "poll",
+    "reply",
+    "prepare",
+    "accept",
+    "ack",
+    "transfer",
+    "offered-request",
+    "unknown",
+    "unknown",
+    "entries",
+    "watch-read",
+    "await-changes",
+    "changed",
+    "behind",
+    "retrying",
+];
 
 /// One or more messages of the register protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -56,7 +56,9 @@ use crate::protocol::probation::MemberEntryView;
 use crate::protocol::queries::{IncomingQueryView, QuerySummaryView, QueryView, ReplyView, ResponseView};
 use crate::protocol::quorum::{DomainView, StatusView};
 use crate::protocol::refusal::Refusal;
-use crate::protocol::registers::{FenceView, RecoverySource, RegisterStatusView, RegisterView};
+use crate::protocol::registers::{
+    FenceView, RecoverySource, RegisterChangesView, RegisterStatusView, RegisterView,
+};
 use crate::protocol::reload::ReloadView;
 use crate::protocol::rotation::RotatedView;
 use crate::protocol::shards::{ShardOwnerView, ShardSetView};
@@ -255,6 +257,9 @@ pub(crate) enum Request {
     /// Replies with `Listening`, then a stream of `Registers` and `Stale`, and finally `Ended`.
     RegisterWatch {
         prefix: String,
+        /// Whether to send `RegisterChanges` in place of `Registers`.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        changes: bool,
     },
     /// Imports a batch of a backup. The keys must be distinct.
     RegisterImport {
@@ -479,6 +484,8 @@ pub(crate) enum Reply {
     },
     Register(RegisterView),
     Registers(Vec<RegisterView>),
+    /// What distinguishes a snapshot of a watch from the previous one.
+    RegisterChanges(RegisterChangesView),
     /// The last `Registers` of a watch may be outdated.
     Stale {
         text: String,

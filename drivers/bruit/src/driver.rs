@@ -47,6 +47,8 @@ mod shards;
 mod standbys;
 mod subscribers;
 mod supervision;
+mod unsettled_writes;
+mod update_batch;
 mod update_turns;
 mod updates;
 mod wall_clock;
@@ -72,7 +74,8 @@ use subscribers::Subscribers;
 pub(crate) use supervision::Supervised;
 use supervision::Supervisors;
 pub(crate) use supervision::{Heartbeat, IfBlocked};
-pub(crate) use update_turns::{Application, Offer, Progress, ProgressCall, Terms};
+pub(crate) use update_batch::{Application, Progress, ProgressCall, Terms};
+pub(crate) use update_turns::Offer;
 use wall_clock::WallClockWatch;
 
 /// The maximum number of queued datagrams that must be sent from a fresh port. See

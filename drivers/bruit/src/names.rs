@@ -60,7 +60,7 @@ pub mod data {
     pub use bruit_core::kv::{Change as KvChange, Entry as KvEntry};
     #[doc(inline)]
     pub use bruit_core::registers::{
-        Fence, Recovery, Register, RegisterRequest, RegisterResponse, RegisterState,
+        Fence, Recovery, Register, RegisterRequest, RegisterResponse, RegisterSnapshot, RegisterState,
     };
     #[doc(inline)]
     pub use bruit_core::store::{Change, Holding, Snapshot, Value};

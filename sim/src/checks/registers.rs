@@ -13,6 +13,7 @@ mod replaced;
 mod results;
 mod silence;
 mod traffic;
+mod watches;
 
 pub(super) use copies::KeptCopies;
 pub use data_loss::{DataLoss, starts_history};

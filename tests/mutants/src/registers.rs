@@ -66,12 +66,34 @@ pub(super) const MUTANTS: &[Mutant] = &[
         ),
     },
     Mutant {
-        name: "a-download-bypasses-the-floor",
-        checks: &["CR1"],
+        name: "an-earlier-round-needs-no-ticket",
+        checks: &["I5"],
         patches: &[(
-            "core/src/coordination/registers/sessions.rs",
-            "self.on_request(queued, floor, env);",
-            "let _ = floor; self.queue.push_back(queued);",
+            "core/src/coordination/registers/rounds.rs",
+            "(ack.ticket >= ticket && has_head)",
+            "(ticket > 0 && has_head)",
+        )],
+        by: By::Unit(
+            "coordination::registers::tests::large::read_in_an_overlapped_round_needs_a_response_that_follows_it",
+        ),
+    },
+    Mutant {
+        name: "an-earlier-round-needs-no-entries",
+        checks: &["I5"],
+        patches: &[(
+            "core/src/coordination/registers/rounds.rs",
+            "stamp.shares_term(head) && stamp.index >= head.index",
+            "stamp.shares_term(head)",
+        )],
+        by: RANDOM_RUNS,
+    },
+    Mutant {
+        name: "an-earlier-round-releases-later-results",
+        checks: &["I5"],
+        patches: &[(
+            "core/src/coordination/registers/term.rs",
+            "Some(round.results)",
+            "Some(round.results + self.earlier_rounds.results())",
         )],
         by: RANDOM_RUNS,
     },
@@ -86,12 +108,36 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: RANDOM_RUNS,
     },
     Mutant {
-        name: "the-digest-ignores-deletes",
+        name: "a-watch-misses-a-forgotten-delete",
         checks: &["CR1"],
-        patches: &[("core/src/coordination/registers/message.rs", "count: digest.count + 1,", "count: 0,")],
-        by: By::Model(
-            "coordination::registers::tests::watches::watch_reports_each_change_of_its_prefix_soon",
+        patches: &[(
+            "core/src/coordination/registers/mirror.rs",
+            "if rows.size().rows != span.count {",
+            "if false {",
+        )],
+        by: By::Unit(
+            "coordination::registers::tests::watches::watch_learns_of_a_delete_that_the_leader_has_forgotten",
         ),
+    },
+    Mutant {
+        name: "a-watch-takes-changes-after-a-gap",
+        checks: &["CR1"],
+        patches: &[(
+            "core/src/coordination/registers/mirror.rs",
+            "if own != after && !(shares_term && after < own) {",
+            "if own == after && !shares_term && false {",
+        )],
+        by: RANDOM_RUNS,
+    },
+    Mutant {
+        name: "a-watch-sees-uncommitted-rows",
+        checks: &["CR1"],
+        patches: &[(
+            "core/src/coordination/registers/term.rs",
+            "self.watchers.on_committed(round.rows.map(|rows| (round.head, rows)));",
+            "self.watchers.on_committed(Some((replica.table.stamp, replica.table.rows().clone())));",
+        )],
+        by: RANDOM_RUNS,
     },
     Mutant {
         name: "a-conditional-delete-always-succeeds",
@@ -108,8 +154,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CR2"],
         patches: &[(
             "core/src/coordination/registers/client.rs",
-            "pending.report(Err(error), env);",
-            "if pending.request.has_effect() { pending.report(Err(error), env); }",
+            "pending.fail(error, env);",
+            "if pending.request.has_effect() { pending.fail(error, env); }",
         )],
         by: By::SmallSweep,
     },
@@ -220,8 +266,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["I5"],
         patches: &[(
             "core/src/coordination/registers/term.rs",
-            "if !sessions.uncommitted.is_empty() || self.rounds.unsent_entries() > 0 {",
-            "if self.rounds.unsent_bytes == 0 { sessions.release_results(env); } else {",
+            "if !work.sessions.uncommitted.is_empty() || self.rounds.unsent_entries() > 0 {",
+            "if self.rounds.unsent_bytes == 0 { work.sessions.release_results(env); } else {",
         )],
         by: By::Unit(
             "coordination::registers::tests::requests::read_waits_until_a_majority_confirms_the_leader",
@@ -321,7 +367,10 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-request-below-the-floor-runs",
         checks: &["I8"],
-        patches: &[("core/src/coordination/registers/sessions.rs", "if seq >= session.floor && ", "if ")],
+        patches: &[
+            ("core/src/coordination/registers/sessions.rs", "= seq >= session.floor && ", "= "),
+            ("core/src/coordination/registers/sessions.rs", "if seq < floor || ", "if "),
+        ],
         by: RANDOM_RUNS,
     },
     Mutant {
@@ -329,7 +378,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["I9"],
         patches: &[(
             "core/src/coordination/registers/term.rs",
-            "if !changes.is_empty() {",
+            "if !changes.is_empty() && outcome != Outcome::Expired {",
             "if !changes.is_empty() && !matches!(outcome, Outcome::Value(_)) {",
         )],
         by: RANDOM_RUNS,
@@ -379,7 +428,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "slow-rounds-stay-enlarged",
         checks: &["I5"],
         patches: &[(
-            "core/src/coordination/registers/rounds.rs",
+            "core/src/coordination/registers/round_times.rs",
             "self.short_until = env.now + env.request_timeout;",
             "self.short_until = env.now;",
         )],

@@ -2,6 +2,7 @@
 
 mod caller;
 mod holder;
+mod large_prefix;
 mod registers;
 mod server;
 mod stock;
@@ -162,6 +163,11 @@ impl App {
             Notice::RequestTaken(request) => self.server.on_taken(request.shard, request.id, cx),
             Notice::RequestEnded { id, result } => self.callers.on_response(id, result, cx),
             Notice::Register { id, result } => self.registers().on_result(id, result, cx),
+            Notice::RegistersChanged { result: Ok(rows), .. } => {
+                let of_tasks =
+                    rows.iter().take_while(|(key, _)| !key.starts_with(large_prefix::STOCK_PREFIX));
+                self.registers().on_snapshot(of_tasks.map(|(_, register)| register.version).max(), cx);
+            }
             Notice::Lock { name, state } if holder::is_permanent(&name) => {
                 self.holder.on_lock(&name, state, cx)
             }

@@ -13,6 +13,9 @@ const WORKING_SET_BYTES_MAX: usize = 1_000_000;
 const BATCH_PERIOD_MAX: f64 = 2.0;
 /// The members that update one key take turns, so each one adds to the latency of all.
 const UPDATING_MEMBERS_MAX: usize = 3;
+/// These rates of large requests, and of the bytes of long values, only bound the CPU time.
+const LARGE_REQUEST_RATE_MAX: f64 = 20.0;
+const LONG_BYTES_RATE_MAX: f64 = 300_000.0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum LoadKind {
@@ -70,6 +73,12 @@ pub(super) enum Usage {
     ReadBatches,
     /// All members update one key.
     Updates,
+    /// Each task reads one shared key, and tries a conditional write once.
+    SingleAttempts,
+    /// Like `Writes`, but a write is complete once the member's watch of a large prefix shows it.
+    Watches,
+    /// Each task reads its own long value, while the first member keeps listing a large prefix.
+    ReadsBesideLists,
 }
 
 /// One load. Each kind uses only the fields that apply to it.
@@ -79,7 +88,7 @@ pub(super) struct Load {
     /// The operations per second of the whole cluster, or the number of held locks.
     pub(super) rate: f64,
     pub(super) bytes: usize,
-    /// The number of keys that are rewritten, or of shards.
+    /// The number of keys that are rewritten, of registers at rest, or of shards.
     pub(super) keys: usize,
     /// The share of the writes that delete their key.
     pub(super) deletes: f64,
@@ -162,10 +171,30 @@ impl Load {
                 self.bytes = whole(random.log_uniform(400.0, 900.0));
                 self.period = self.period.min(BATCH_PERIOD_MAX);
             }
-            Usage::Updates => {
-                self.members = random.sample(self.members.iter().copied(), UPDATING_MEMBERS_MAX)
+            Usage::Updates | Usage::SingleAttempts | Usage::Watches | Usage::ReadsBesideLists => {
+                self.use_few_members(random)
             }
         }
+    }
+
+    /// Gives a load of registers long values, a large prefix, or conditional writes that are not repeated.
+    pub(super) fn vary_sizes(&mut self, random: &mut Random) {
+        self.usage =
+            random.pick(&[Usage::Writes, Usage::ReadsBesideLists, Usage::Watches, Usage::SingleAttempts]);
+        self.use_few_members(random);
+        self.rate = self.rate.min(LARGE_REQUEST_RATE_MAX);
+
+        if matches!(self.usage, Usage::Writes | Usage::ReadsBesideLists) {
+            self.bytes = whole(random.log_uniform(2_000.0, 65_536.0));
+            self.rate = rounded(self.rate.min(LONG_BYTES_RATE_MAX / self.bytes as f64));
+        }
+        if matches!(self.usage, Usage::Watches | Usage::ReadsBesideLists) {
+            self.keys = whole(random.log_uniform(500.0, 5_000.0));
+        }
+    }
+
+    fn use_few_members(&mut self, random: &mut Random) {
+        self.members = random.sample(self.members.iter().copied(), UPDATING_MEMBERS_MAX);
     }
 
     pub(super) fn rate_per_member(&self) -> f64 {

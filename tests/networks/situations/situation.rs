@@ -25,6 +25,7 @@ pub(super) enum Stream {
     Calibration,
     Applications,
     Callers,
+    Sizes,
 }
 
 impl Stream {
@@ -69,6 +70,10 @@ impl Situation {
             load.vary_callers(random);
             if let Some(event) = Event::generate_for_callers(random, load) {
                 events = vec![event];
+            } else if let sizes = &mut Stream::Sizes.of(seed)
+                && sizes.chance(0.4)
+            {
+                load.vary_sizes(sizes);
             }
         }
         Self { seed, events, loads, stock, deployment }.with_links_times(1.0)

@@ -43,18 +43,18 @@ impl DueFences {
         (token > fence.token).then_some(Fence { token, ..fence })
     }
 
-    /// Returns up to `count` fences that exceed those of the `committed` table, and forgets the other ones on
-    /// the way. A returned fence thus stays due until its round has succeeded.
-    pub(super) fn next(&mut self, count: usize, committed: &Table) -> Vec<Fence> {
+    /// Returns up to `count` fences that exceed those of the table, and forgets the other ones on the way. A
+    /// returned fence stays due until its round has succeeded: the table is committed up to the index `committed`.
+    pub(super) fn next(&mut self, count: usize, table: &Table, committed: u64) -> Vec<Fence> {
         let mut due = Vec::new();
         let mut done = Vec::new();
         for (&lock, &token) in &self.0 {
             if due.len() == count {
                 break;
             }
-            if committed.fence(lock).is_some_and(|stored| stored < token) {
+            if table.fence(lock).is_some_and(|stored| stored < token) {
                 due.push(Fence { lock, token });
-            } else {
+            } else if !table.has_used_fence_after(lock, committed) {
                 done.push(lock);
             }
         }
@@ -87,6 +87,6 @@ mod tests {
         }
 
         assert_eq!(due.0.len(), 2);
-        assert_eq!(due.next(usize::MAX, &table), [Fence { lock: 1, token: 2 }]);
+        assert_eq!(due.next(usize::MAX, &table, 0), [Fence { lock: 1, token: 2 }]);
     }
 }

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::codec::Codec;
 use super::disk::LogHeader;
 use super::message::{Change, Entry, Stamp};
-use super::table::{Table, decode_list};
+use super::table::Table;
 use crate::api::register::Register;
 use crate::base::id::hash64;
 use crate::wire::Reader;
@@ -28,8 +28,8 @@ impl Salvage {
     #[must_use]
     pub fn read(snapshot: &[u8], log: &[u8]) -> Self {
         let table = Table::decode(snapshot).unwrap_or_default();
-        let rows = table.encode_list("", usize::MAX, usize::MAX).and_then(|list| decode_list(&list));
-        let mut salvage = Self { registers: rows.into_iter().flatten().collect(), has_gaps: false };
+        let registers = table.rows().iter().map(|row| (row.key.clone(), row.register.clone())).collect();
+        let mut salvage = Self { registers, has_gaps: false };
 
         let mut reader = Reader::new(log);
         let Some(header) = LogHeader::read(&mut reader) else { return salvage };

@@ -2,14 +2,14 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::ops::Bound;
 
 use serde::Serialize;
 
 use super::codec::{Codec, codec};
 use super::env::Env;
-use super::message::{Change, Digest, Entry, Outcome, ReplicaSet, Stamp, are_valid_sets};
+use super::message::{Change, Entry, Outcome, ReplicaSet, Stamp, are_valid_sets};
 use crate::api::register::{Fence, Register, RegisterOp, RegisterRequest};
+use crate::api::rows::Rows;
 use crate::base::id::Version;
 use crate::base::limits::{
     FENCES_MAX, LOCK_TOKENS, REGISTER_BYTES_MAX, REGISTERS_QUOTA_MAX, REGISTERS_RESERVE_BYTES,
@@ -44,7 +44,7 @@ pub(super) struct Table {
     fences: SortedMap<u64, StoredFence>,
     /// The size of the rows, as counted against the quota and the reserve.
     bytes: usize,
-    rows: SortedMap<String, Register>,
+    rows: Rows,
 }
 
 codec!(struct StoredFence { token, used_at });
@@ -60,8 +60,16 @@ pub(super) fn row_bytes(key: &str, value: Option<&[u8]>) -> usize {
 #[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Proposals {
     after: Stamp,
-    /// The versions that the entries have replaced or deleted.
-    overwritten: Vec<(String, Version)>,
+    /// The versions that the entries have replaced or deleted, each with the index of its entry.
+    overwritten: Vec<(String, Version, u64)>,
+}
+
+impl Proposals {
+    /// Forgets the entries up to a committed stamp.
+    pub(super) fn on_committed(&mut self, stamp: Stamp) {
+        self.after = self.after.max(stamp);
+        self.overwritten.retain(|(.., index)| *index > stamp.index);
+    }
 }
 
 impl Table {
@@ -80,7 +88,11 @@ impl Table {
     }
 
     pub(super) fn keys(&self) -> usize {
-        self.rows.len()
+        self.rows.size().rows
+    }
+
+    pub(super) const fn rows(&self) -> &Rows {
+        &self.rows
     }
 
     pub(super) const fn bytes(&self) -> usize {
@@ -99,7 +111,7 @@ impl Table {
 
     /// Returns whether a decoded table is consistent.
     pub(super) fn is_valid(&self) -> bool {
-        let mut sizes = self.rows.iter().map(|(key, row)| row_bytes(key, Some(&row.value)));
+        let mut sizes = self.rows.iter().map(|row| row_bytes(&row.key, Some(&row.register.value)));
         let has_valid_rows = sizes.clone().sum::<usize>() == self.bytes
             && sizes.all(|size| size <= ROW_BYTES + REGISTER_BYTES_MAX);
 
@@ -129,9 +141,9 @@ impl Table {
     /// as it was before the `proposals`.
     pub(super) fn has_changes_beyond(&self, next: &Self, proposals: Option<&Proposals>) -> bool {
         let overwritten = proposals.into_iter().flat_map(|proposals| &proposals.overwritten);
-        let current = self.rows.iter().map(|(key, row)| (key, row.version));
+        let current = self.rows.iter().map(|row| (&row.key, row.register.version));
         let mut versions = current
-            .chain(overwritten.map(|(key, version)| (key, *version)))
+            .chain(overwritten.map(|(key, version, _)| (key, *version)))
             .filter(|(_, version)| proposals.is_none_or(|proposals| *version <= proposals.after.version()));
         let is_set_back = |(key, version): (&String, Version)| {
             next.rows.get(key).is_some_and(|replacement| replacement.version < version)
@@ -139,7 +151,7 @@ impl Table {
 
         // A missing key may also have been deleted since, so only the latest write counts.
         let latest = versions.clone().max_by_key(|(_, version)| *version);
-        let lacks_latest = latest.is_some_and(|(key, _)| !next.rows.contains_key(key));
+        let lacks_latest = latest.is_some_and(|(key, _)| next.rows.get(key).is_none());
 
         let index = proposals.map_or(self.stamp, |proposals| proposals.after).index;
         let is_longer = next.stamp.index < index && !self.is_contained_in(next);
@@ -151,7 +163,8 @@ impl Table {
         let mut proposals = earlier.unwrap_or(Proposals { after: self.stamp, overwritten: Vec::new() });
         for change in &entry.changes {
             if let Change::Row { key, .. } = change {
-                proposals.overwritten.extend(self.rows.get(key).map(|row| (key.clone(), row.version)));
+                let replaced = self.rows.get(key).map(|row| (key.clone(), row.version, entry.stamp.index));
+                proposals.overwritten.extend(replaced);
             }
         }
         proposals
@@ -160,16 +173,14 @@ impl Table {
     /// Returns whether `next` has every value, deletion and fence of this copy. The entries that only this
     /// copy has then contain nothing of a client, but for example the admission of a voter.
     fn is_contained_in(&self, next: &Self) -> bool {
-        let has_row = |(key, row): (&String, &Register)| next.rows.get(key) == Some(row);
-        let is_deleted_here = |(key, row): (&String, &Register)| {
-            row.version <= self.stamp.version() && !self.rows.contains_key(key)
+        let is_changed_here = |(key, row): (&String, Option<&Register>)| {
+            self.rows.get(key).is_some() || row.is_some_and(|row| row.version <= self.stamp.version())
         };
         let has_fence = |(lock, fence): (&u64, &StoredFence)| {
             next.fences.get(lock).is_some_and(|kept| kept.token >= fence.token)
         };
 
-        self.rows.iter().all(has_row)
-            && !next.rows.iter().any(is_deleted_here)
+        !next.rows.changed_since(&self.rows).any(is_changed_here)
             && self.fences.range(..Fence::TABLE_ID).all(has_fence)
             && self.evicted_token <= next.evicted_token
     }
@@ -180,13 +191,14 @@ impl Table {
         for change in entry.changes {
             match change {
                 Change::Row { key, value } => {
-                    self.bytes = self.bytes - self.stored_bytes(&key) + row_bytes(&key, value.as_deref());
-                    match value {
+                    self.bytes += row_bytes(&key, value.as_deref());
+                    let old = match value {
                         Some(value) => {
                             self.rows.insert(key, Register { value, version: self.stamp.version() })
                         }
                         None => self.rows.remove(&key),
                     };
+                    self.bytes -= old.map_or(0, |old| row_bytes(&old.key, Some(&old.register.value)));
                 }
                 Change::Fence(Fence { lock, token }) => {
                     self.fences.insert(lock, StoredFence { token, used_at: self.stamp.index });
@@ -229,6 +241,11 @@ impl Table {
     /// Returns the token that the table has stored for a lock.
     pub(super) fn fence(&self, lock: u64) -> Option<u64> {
         self.fences.get(&lock).map(|stored| stored.token)
+    }
+
+    /// Returns whether an entry after this index has recorded the fence of a lock.
+    pub(super) fn has_used_fence_after(&self, lock: u64, index: u64) -> bool {
+        self.fences.get(&lock).is_some_and(|stored| stored.used_at > index)
     }
 
     pub(super) fn fences(&self) -> impl Iterator<Item = Fence> {
@@ -284,41 +301,9 @@ impl Table {
         self.rows.get(key)
     }
 
-    fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = (&String, &Register)> {
-        let rows = self.rows.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
-        rows.take_while(move |(key, _)| key.starts_with(prefix))
-    }
-
     pub(super) fn bytes_with_prefix(&self, prefix: &str) -> usize {
-        self.with_prefix(prefix).map(|(key, row)| row_bytes(key, Some(&row.value))).sum()
+        self.rows.with_prefix(prefix).map(|row| row_bytes(&row.key, Some(&row.register.value))).sum()
     }
-
-    pub(super) fn digest(&self, prefix: &str) -> Digest {
-        Digest::of(self.with_prefix(prefix).map(|(_, register)| register))
-    }
-
-    /// Encodes the first `count` registers with a prefix. Returns `None` if they take more than `bytes_max`.
-    pub(super) fn encode_list(&self, prefix: &str, count: usize, bytes_max: usize) -> Option<Vec<u8>> {
-        let mut out = Vec::new();
-        for (key, register) in self.with_prefix(prefix).take(count) {
-            key.write(&mut out);
-            register.write(&mut out);
-            if out.len() > bytes_max {
-                return None;
-            }
-        }
-        Some(out)
-    }
-}
-
-/// Decodes the output of [`Table::encode_list`].
-pub(super) fn decode_list(bytes: &[u8]) -> Option<Vec<(String, Register)>> {
-    let mut reader = Reader::new(bytes);
-    let mut rows = Vec::new();
-    while reader.remaining() > 0 {
-        rows.push((Codec::read(&mut reader)?, Codec::read(&mut reader)?));
-    }
-    Some(rows)
 }
 
 /// Decodes consecutive log entries. Returns `None` if one of them is invalid.

@@ -1,257 +1,308 @@
 //! This member's watches of the registers (rule I18).
 //!
-//! ```text
-//! Due ──► Listing ──► Waiting ──► Due, after a hint or a lease without a reply
-//!            └──────► Due, after an error
-//! ```
-//!
-//! Every snapshot comes from an ordinary list. The leader's replies only decide when the next one starts.
+//! A watch has two sources. A *confirmed read* passes through a round: it starts the watch, closes a gap, and shows
+//! once in each lease that nothing was missed. In between, a *held read* waits at the leader for the next change.
 
 use alloc::string::String;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 use serde::Serialize;
 
 use super::client::Client;
-use super::env::{Env, RetryTimer};
-use super::message::{Digest, Message};
+use super::env::{Env, RetryTimer, WatchResult};
+use super::list::decode_list;
+use super::message::{Message, Reader, Span, Stamp};
+use super::mirror::{Fit, Mirror};
+use super::pending::Timeout;
 use crate::api::action::Notice;
 use crate::api::error::{Field, Rejected};
-use crate::api::register::{Register, RegisterError, RegisterRequest, RegisterResponse, RegisterState};
+use crate::api::register::{RegisterError, RegisterRequest, RegisterResponse};
+use crate::api::register_snapshot::RegisterSnapshot;
+use crate::api::rows::Rows;
 use crate::base::id::NodeId;
 use crate::base::limits::REGISTER_WATCHES_MAX;
 use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 
-/// A watch asks the leader, or repeats a failed list, after the lease divided by this.
+/// A watch renews its held read, or repeats a failed read, after the lease divided by this.
 const RENEWAL_DIVISOR: u32 = 5;
-/// The shortest pause between two lists of a prefix, so that watchers leave the leader time for the writers.
-const LIST_PAUSE_MIN: Duration = Duration::from_millis(20);
-
-type Rows = Vec<(String, Register)>;
+/// The shortest time between two reads of a prefix, so that watchers leave the leader time for the writers.
+const READ_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 /// What the application has been told last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 enum Reported {
     Nothing,
-    Snapshot(Digest),
+    Snapshot,
     Error,
 }
 
 #[derive(Clone, Copy, Debug, Serialize)]
 #[cfg_attr(feature = "replay", derive(serde::Deserialize))]
-enum Stage {
-    /// A list is needed since this time.
+enum ConfirmedRead {
     Due(Time),
-    Listing,
-    Waiting(Wait),
+    Running { id: u64, started_at: Time, since: Option<Stamp> },
 }
 
-/// The wait for a change.
-#[derive(Clone, Copy, Debug, Serialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize)]
 #[cfg_attr(feature = "replay", derive(serde::Deserialize))]
-struct Wait {
-    digest: Digest,
-    /// When the list has ended, or the leader has last found no change.
-    confirmed_at: Time,
-    /// The leader that has given that reply, with the token of its lease.
-    confirmed_by: Option<(NodeId, u64)>,
+struct HeldRead {
+    /// The leader that was asked, with the token of its lease.
+    leader: Option<(NodeId, u64)>,
+    /// The state that was sent, while the leader has not answered.
+    unanswered: Option<Stamp>,
+    sent_at: Time,
+    due_at: Time,
     retry: RetryTimer,
+}
+
+impl HeldRead {
+    fn step(&mut self, prefix: &str, since: Stamp, env: &mut Env<'_>) {
+        let Some((leader, _)) = env.leader else { return };
+        if self.leader != env.leader {
+            *self = Self { leader: env.leader, ..Self::default() };
+        }
+
+        if env.poll_deadline(self.due_at)
+            && let Some(attempt) = self.retry.next_attempt(env)
+        {
+            self.unanswered = Some(since);
+            self.sent_at = env.now;
+            env.send_attempt(leader, Message::AwaitChanges { prefix: prefix.into(), since }, attempt);
+        }
+    }
+
+    fn send_at(&mut self, due_at: Time) {
+        *self = Self { due_at, unanswered: None, retry: RetryTimer::default(), ..*self };
+    }
+
+    fn send_soon(&mut self) {
+        self.send_at(self.sent_at + READ_INTERVAL_MIN);
+    }
 }
 
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 struct Watch {
-    stage: Stage,
+    mirror: Mirror,
     reported: Reported,
-    /// No list starts before this time.
-    pauses_until: Time,
+    confirmed_read: ConfirmedRead,
+    held_read: HeldRead,
+    /// The application may rely on the last snapshot for a lease and a request timeout from this time.
+    confirmed_at: Time,
+    /// Whether the application has repeated its command since the start of the read that yields the next item.
+    /// It then expects a further item.
+    is_repeated: bool,
 }
 
-/// The list that runs for a watch.
-#[derive(Clone, Debug, Serialize)]
-#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
-struct Listing {
-    seq: u64,
-    prefix: String,
-    started_at: Time,
+impl Watch {
+    const fn running_read(&self) -> Option<u64> {
+        if let ConfirmedRead::Running { id, .. } = self.confirmed_read { Some(id) } else { None }
+    }
+
+    const fn is_listing(&self) -> bool {
+        self.is_repeated || self.running_read().is_some()
+    }
+
+    fn read_by(&mut self, time: Time) {
+        if let ConfirmedRead::Due(due) = &mut self.confirmed_read {
+            *due = time.min(*due);
+        }
+    }
+
+    /// Reports the copy, unless it repeats the last item. `previous` has the rows before the latest update.
+    fn report_snapshot(&mut self, prefix: &str, previous: Rows, env: &mut Env<'_>) -> bool {
+        let is_news = self.reported != Reported::Snapshot || self.mirror.rows != previous;
+        if is_news {
+            let Mirror { rows, version, .. } = self.mirror.clone();
+            self.report(prefix, Ok(RegisterSnapshot { rows, previous, version }), env);
+        }
+        is_news
+    }
+
+    fn report_error(&mut self, prefix: &str, error: RegisterError, env: &mut Env<'_>) {
+        if self.reported != Reported::Error {
+            self.report(prefix, Err(error), env);
+        }
+    }
+
+    fn report(&mut self, prefix: &str, result: Result<RegisterSnapshot, RegisterError>, env: &mut Env<'_>) {
+        self.reported = if result.is_ok() { Reported::Snapshot } else { Reported::Error };
+        env.out.notices.push(Notice::RegistersChanged { prefix: prefix.into(), result });
+
+        if core::mem::take(&mut self.is_repeated) {
+            self.reported = Reported::Nothing;
+            self.read_by(env.now);
+        }
+    }
+
+    fn on_confirmed_read(
+        &mut self,
+        prefix: &str,
+        WatchResult { span, result, .. }: WatchResult,
+        env: &mut Env<'_>,
+    ) {
+        let ConfirmedRead::Running { started_at, since, .. } = self.confirmed_read else { return };
+        let Ok(RegisterResponse::List(rows)) = result else {
+            self.confirmed_read = ConfirmedRead::Due(env.now + env.lease_duration / RENEWAL_DIVISOR);
+            return self.report_error(prefix, result.err().unwrap_or(RegisterError::Unknown), env);
+        };
+
+        let previous = self.mirror.rows.clone();
+        if self.mirror.on_read(since, span, rows) == Fit::Unrelated {
+            self.confirmed_read = ConfirmedRead::Due(env.now + READ_INTERVAL_MIN);
+            return;
+        }
+
+        self.confirmed_read = ConfirmedRead::Due(started_at + env.lease_duration);
+        self.confirmed_at = started_at;
+
+        // A new item restarts the promise, so that a long download is not followed by an error. A read that the
+        // leader holds, or has refused, starts from an earlier state.
+        if self.report_snapshot(prefix, previous, env) {
+            self.confirmed_at = env.now;
+            self.held_read.send_soon();
+        } else if self.held_read.due_at == Time::MAX {
+            self.held_read.send_soon();
+        }
+    }
+
+    /// Leaves the changes to a confirmed read.
+    fn on_behind(&mut self, env: &Env<'_>) {
+        self.read_by(env.now);
+        self.held_read.send_at(Time::MAX);
+    }
+
+    fn step(&mut self, prefix: &str, holds_reads: bool, client: &mut Client, env: &mut Env<'_>) -> bool {
+        let is_due = matches!(self.confirmed_read, ConfirmedRead::Due(at) if env.poll_deadline(at));
+        if is_due {
+            let since = self.mirror.stamp;
+            let timeout = Timeout::new(env.now, env.request_timeout, None);
+            let id = client.submit(RegisterRequest::list(prefix), Reader::Watch { since }, timeout);
+            self.confirmed_read = ConfirmedRead::Running { id, started_at: env.now, since };
+        }
+        if self.reported != Reported::Snapshot {
+            return is_due;
+        }
+
+        // A download has no deadline while it makes progress, but the last snapshot has.
+        if env.poll_deadline(self.confirmed_at + env.lease_duration + env.request_timeout) {
+            let error = client.delay_error(self.running_read().unwrap_or_default(), env);
+            self.report_error(prefix, error, env);
+        } else if let Some(since) = self.mirror.stamp.filter(|_| holds_reads) {
+            self.held_read.step(prefix, since, env);
+        }
+        is_due
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
 #[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Watches {
     by_prefix: SortedMap<String, Watch>,
-    /// Lists are sent one at a time, so further ones would only take the capacity of the application's requests.
-    listing: Option<Listing>,
-    /// Whether the node starts no list during the current step, because it is stopped or leaving.
+    /// Whether the node starts no read during the current step, because it is stopped or leaving.
     pub(super) is_suspended: bool,
 }
 
-impl Watch {
-    /// Reports a result, unless it repeats the previous one.
-    fn report(&mut self, prefix: &str, result: Result<Rows, RegisterError>, env: &mut Env<'_>) {
-        let digest = |rows: &Rows| Digest::of(rows.iter().map(|(_, register)| register));
-        let reported = result.as_ref().map_or(Reported::Error, |rows| Reported::Snapshot(digest(rows)));
-        if core::mem::replace(&mut self.reported, reported) != reported {
-            env.out.notices.push(Notice::RegistersChanged { prefix: prefix.into(), result });
-        }
-    }
-
-    /// Reports an overload if the lists of other prefixes have delayed this one for a request timeout.
-    fn report_long_wait(&mut self, prefix: &str, env: &mut Env<'_>) {
-        if let Stage::Due(since) = self.stage
-            && let Some((leader, _)) = env.leader
-            && env.poll_deadline(since + env.request_timeout)
-        {
-            self.report(prefix, Err(RegisterError::Unavailable(RegisterState::Overloaded(leader))), env);
-        }
-    }
-
-    fn on_listed(&mut self, listing: &Listing, result: Result<Rows, RegisterError>, env: &mut Env<'_>) {
-        self.report(&listing.prefix, result, env);
-        let pause = match self.reported {
-            Reported::Snapshot(_) => env.now.since(listing.started_at).max(LIST_PAUSE_MIN),
-            Reported::Nothing | Reported::Error => env.lease_duration / RENEWAL_DIVISOR,
-        };
-        self.pauses_until = env.now + pause.min(env.lease_duration);
-
-        match (self.stage, self.reported) {
-            (Stage::Listing, Reported::Snapshot(digest)) => {
-                let wait =
-                    Wait { digest, confirmed_at: env.now, confirmed_by: None, retry: RetryTimer::default() };
-                self.stage = Stage::Waiting(wait);
-            }
-            (Stage::Listing, Reported::Nothing | Reported::Error) => self.stage = Stage::Due(env.now),
-            // The application has repeated its command during the list, and expects a later snapshot.
-            (Stage::Due(_) | Stage::Waiting(_), _) => self.reported = Reported::Nothing,
-        }
-    }
-}
-
-impl Wait {
-    /// Asks the leader if that is due. Returns false once the leader has been silent for a lease.
-    fn poll(&mut self, prefix: &str, env: &mut Env<'_>) -> bool {
-        if env.poll_deadline(self.confirmed_at + env.lease_duration) {
-            return false;
-        }
-
-        let Some((leader, _)) = env.leader else { return true };
-        let renews_at = self.confirmed_at + env.lease_duration / RENEWAL_DIVISOR;
-        if (self.confirmed_by != env.leader || env.poll_deadline(renews_at))
-            && let Some(attempt) = self.retry.next_attempt(env)
-        {
-            env.send_attempt(leader, Message::Watch { prefix: prefix.into(), digest: self.digest }, attempt);
-        }
-        true
-    }
-}
-
 impl Watches {
-    /// Starts a watch. An existing one reports the list in flight, if any, and then a new snapshot.
+    /// Starts a watch. An existing one reports the read in flight, if any, and then a new snapshot.
     pub(super) fn start(&mut self, prefix: String, now: Time) -> Result<(), Rejected> {
-        if self.by_prefix.len() >= REGISTER_WATCHES_MAX && !self.by_prefix.contains_key(&prefix) {
+        if let Some(watch) = self.by_prefix.get_mut(&prefix) {
+            watch.is_repeated = watch.is_listing();
+            watch.reported = Reported::Nothing;
+            watch.read_by(now);
+            return Ok(());
+        }
+
+        if self.by_prefix.len() >= REGISTER_WATCHES_MAX {
             let max = REGISTER_WATCHES_MAX;
             return Err(Rejected::TooMany { what: Field::RegisterWatches, len: max + 1, max });
         }
-
-        self.by_prefix
-            .insert(prefix, Watch { stage: Stage::Due(now), reported: Reported::Nothing, pauses_until: now });
+        let watch = Watch {
+            mirror: Mirror::default(),
+            reported: Reported::Nothing,
+            confirmed_read: ConfirmedRead::Due(now),
+            held_read: HeldRead::default(),
+            confirmed_at: now,
+            is_repeated: false,
+        };
+        self.by_prefix.insert(prefix, watch);
         Ok(())
     }
 
-    pub(super) fn end(&mut self, prefix: &str) {
-        self.by_prefix.remove(prefix);
+    pub(super) fn end(&mut self, prefix: &str, client: &mut Client) {
+        if let Some(id) = self.by_prefix.remove(prefix).and_then(|watch| watch.running_read()) {
+            client.cancel(id);
+        }
     }
 
     pub(super) fn is_listing(&self, prefix: &str) -> bool {
-        self.listing.as_ref().is_some_and(|listing| listing.prefix == prefix)
+        self.by_prefix.get(prefix).is_some_and(Watch::is_listing)
     }
 
-    pub(super) fn on_reply(&mut self, from: NodeId, prefix: &str, has_changed: bool, env: &Env<'_>) {
-        let Some(watch) = self.by_prefix.get_mut(prefix) else { return };
-        let Stage::Waiting(wait) = &mut watch.stage else { return };
+    pub(super) fn running_reads(&self) -> usize {
+        self.by_prefix.values().filter_map(Watch::running_read).count()
+    }
 
-        if has_changed {
-            watch.stage = Stage::Due(env.now);
-        } else if env.leader.is_some_and(|(leader, _)| leader == from) {
-            *wait = Wait {
-                confirmed_at: env.now,
-                confirmed_by: env.leader,
-                retry: RetryTimer::default(),
-                ..*wait
-            };
+    /// Returns a watch that takes unconfirmed changes. After an error or a command, the next item must be current.
+    fn following(&mut self, prefix: &str) -> Option<&mut Watch> {
+        self.by_prefix.get_mut(prefix).filter(|watch| watch.reported == Reported::Snapshot)
+    }
+
+    pub(super) fn on_changed(&mut self, prefix: &str, span: Span, rows: &[u8], env: &mut Env<'_>) {
+        let Some((watch, rows)) = self.following(prefix).zip(decode_list(rows)) else { return };
+        let is_held = rows.is_empty();
+        let previous = watch.mirror.rows.clone();
+        let fit = watch.mirror.on_changes(span, rows);
+        watch.report_snapshot(prefix, previous, env);
+
+        if watch.mirror.stamp.is_none() {
+            watch.on_behind(env);
+        } else if !is_held || fit == Fit::Unrelated {
+            watch.held_read.send_soon();
+        } else if watch.held_read.unanswered == span.after {
+            watch.held_read.send_at(env.now + env.lease_duration / RENEWAL_DIVISOR);
+        }
+    }
+
+    pub(super) fn on_behind(&mut self, prefix: &str, env: &Env<'_>) {
+        if let Some(watch) = self.following(prefix) {
+            watch.on_behind(env);
         }
     }
 
     /// Reports that the node runs no requests. The watches continue if it joins again.
     pub(super) fn on_stopped(&mut self, reason: &Rejected, env: &mut Env<'_>) {
         self.is_suspended = true;
-        self.take_result(env);
+        self.take_results(env);
         for (prefix, watch) in &mut self.by_prefix {
-            watch.report(prefix, Err(reason.clone().into()), env);
-            watch.stage = Stage::Due(env.now);
+            watch.report_error(prefix, reason.clone().into(), env);
+            watch.read_by(env.now);
         }
     }
 
-    /// Does the work that is due. Returns whether it has submitted a list.
+    /// Does the work that is due. Returns whether it has submitted a read.
     pub(super) fn step(&mut self, client: &mut Client, env: &mut Env<'_>) -> bool {
-        self.take_result(env);
-        if self.is_suspended {
+        self.take_results(env);
+        if self.is_suspended || self.by_prefix.is_empty() {
             return false;
         }
 
+        let holds_reads = env.leader.is_some_and(|(leader, _)| env.has_channel(leader));
+        let mut has_submitted = false;
         for (prefix, watch) in &mut self.by_prefix {
-            if let Stage::Waiting(wait) = &mut watch.stage
-                && !wait.poll(prefix, env)
-            {
-                watch.stage = Stage::Due(env.now);
-            }
-            watch.report_long_wait(prefix, env);
+            has_submitted |= watch.step(prefix, holds_reads, client, env);
         }
-        self.listing.is_none() && self.start_list(client, env)
+        has_submitted
     }
 
-    /// Takes the result of the running list out of the application's notices.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the notice is known to be a result")]
-    fn take_result(&mut self, env: &mut Env<'_>) {
-        let Some(Listing { seq, .. }) = self.listing else { return };
-        let is_result = |notice: &Notice<'_>| matches!(notice, Notice::Register { id, .. } if id.0 == seq);
-        let Some(index) = env.out.notices.iter().position(is_result) else { return };
-
-        let result = match env.out.notices.remove(index) {
-            Notice::Register { result: Ok(RegisterResponse::List(rows)), .. } => Ok(rows),
-            Notice::Register { result: Err(error), .. } => Err(error),
-            _ => Err(RegisterError::Unknown),
-        };
-        let Some(listing) = self.listing.take() else { return };
-
-        // The other watches would fail in the same way, but only one timeout after another.
-        if let Err(error) = &result {
-            for (prefix, watch) in self.by_prefix.iter_mut().filter(|(prefix, _)| **prefix != listing.prefix)
-            {
-                if matches!(watch.stage, Stage::Due(_)) {
-                    watch.report(prefix, Err(error.clone()), env);
-                }
+    fn take_results(&mut self, env: &mut Env<'_>) {
+        for result in core::mem::take(&mut env.out.watch_results) {
+            let watch = self.by_prefix.iter_mut().find(|(_, watch)| watch.running_read() == Some(result.id));
+            if let Some((prefix, watch)) = watch {
+                watch.on_confirmed_read(prefix, result, env);
             }
         }
-        if let Some(watch) = self.by_prefix.get_mut(&listing.prefix) {
-            watch.on_listed(&listing, result, env);
-        }
-    }
-
-    /// Submits the list of the watch whose pause has ended first.
-    fn start_list(&mut self, client: &mut Client, env: &mut Env<'_>) -> bool {
-        let due = self.by_prefix.iter_mut().filter(|(_, watch)| matches!(watch.stage, Stage::Due(_)));
-        let first = due.min_by_key(|(_, watch)| watch.pauses_until);
-        let Some((prefix, watch)) = first.filter(|(_, watch)| env.poll_deadline(watch.pauses_until)) else {
-            return false;
-        };
-
-        let seq = client.submit(RegisterRequest::list(prefix), env.now + env.request_timeout, Duration::ZERO);
-        watch.stage = Stage::Listing;
-        self.listing = Some(Listing { seq, prefix: prefix.clone(), started_at: env.now });
-        true
     }
 }

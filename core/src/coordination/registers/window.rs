@@ -5,7 +5,6 @@
 
 use serde::Serialize;
 
-use crate::api::register::RegisterRequest;
 use crate::base::limits::{REGISTER_CAPACITY_MAX, REGISTER_REQUESTS_MAX};
 use crate::transport::congestion::INITIAL_WINDOW_BYTES;
 
@@ -19,26 +18,33 @@ const COST_MIN: usize = INITIAL_WINDOW_BYTES / REGISTER_REQUESTS_MAX;
 /// One member can fill the largest round, and the next one.
 const BYTES_MAX: usize = 512 << 10;
 
-/// Returns the space that a request takes in the window.
-pub(super) fn cost(request: &RegisterRequest) -> usize {
-    (request.payload_bytes() + REQUEST_OVERHEAD_BYTES).max(COST_MIN)
+/// Returns the space that a request with this payload takes in the window.
+pub(super) fn cost(payload_bytes: usize) -> usize {
+    (payload_bytes + REQUEST_OVERHEAD_BYTES).max(COST_MIN)
 }
 
 /// The totals of the requests that have been sent.
 #[derive(Default)]
 pub(super) struct InFlight {
-    /// The space that they take in the window.
-    pub(super) cost: usize,
-    /// The space that they take on the path to the leader.
+    /// The space that the short ones take in the window, and on the path to the leader.
+    pub(super) short_cost: usize,
     pub(super) encoded_bytes: usize,
-    pub(super) has_list: bool,
+    /// The space that the long ones take. It holds up only other long ones.
+    pub(super) long_cost: usize,
 }
 
 impl InFlight {
-    pub(super) fn add(&mut self, request: &RegisterRequest) {
-        self.cost += cost(request);
-        self.encoded_bytes += request.payload_bytes() + MESSAGE_OVERHEAD_BYTES;
-        self.has_list |= request.is_list();
+    pub(super) fn add(&mut self, payload_bytes: usize, inline_bytes: usize) {
+        if payload_bytes > inline_bytes {
+            self.long_cost += cost(payload_bytes);
+        } else {
+            self.short_cost += cost(payload_bytes);
+            self.encoded_bytes += payload_bytes + MESSAGE_OVERHEAD_BYTES;
+        }
+    }
+
+    pub(super) const fn cost(&self) -> usize {
+        self.short_cost + self.long_cost
     }
 }
 

@@ -148,6 +148,7 @@ fn commands(sizes: ArgumentSizes, open_query: MessageId) -> Vec<Command> {
         Command::WatchRegisters(name()),
         Command::UnwatchRegisters(name()),
         Command::FlushMap,
+        Command::AnnounceRetry { key: name(), after: Duration::ZERO },
     ]
 }
 
@@ -206,6 +207,7 @@ const fn has_limits(command: &Command) -> bool {
         | Command::FlushKv
         | Command::FlushMap
         | Command::UnwatchRegisters(_)
+        | Command::AnnounceRetry { .. }
         | Command::DeclareAddress(_)
         | Command::PredecessorEnded { .. }
         | Command::PersistBeforeStop

@@ -111,6 +111,11 @@ pub(crate) enum RegisterCommand {
         /// Only keys with this prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
+        /// Print only what has changed: a line `put` or `delete` for each key, and then a line `snapshot`.
+        ///
+        /// The first snapshot puts all keys.
+        #[arg(long)]
+        changes: bool,
     },
     /// Show whether the registers serve requests, and if not, why.
     ///

@@ -61,10 +61,13 @@ pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: boo
             inspect: false,
             limit: *limit,
         },
-        RegisterCommand::Watch { prefix } => {
+        RegisterCommand::Watch { prefix, changes } => {
             let stream = connect(control)?;
             return follow::listen(
-                &mut Agent::send(&stream, &Request::RegisterWatch { prefix: prefix.clone() })?,
+                &mut Agent::send(
+                    &stream,
+                    &Request::RegisterWatch { prefix: prefix.clone(), changes: *changes },
+                )?,
                 json,
             );
         }

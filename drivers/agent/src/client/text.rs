@@ -138,6 +138,7 @@ fn unescaped_text(reply: &Reply) -> String {
         }
         Reply::Register(register) => register.value.escaped() + "\n",
         Reply::Registers(registers) => RegisterView::table(registers),
+        Reply::RegisterChanges(changes) => changes.text(),
         Reply::Stale { text } => format!("stale      {text}\n"),
         Reply::RegisterStatus(status) => status.text(),
         Reply::RegistersRecovered { keys } => format!("recovered  {}\n", key_count(*keys)),

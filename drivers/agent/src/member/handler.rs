@@ -231,7 +231,7 @@ impl RequestHandler {
             Request::RegisterWrite { writes, fence } => {
                 self.register_write(write_request(writes)?, None, fence)
             }
-            Request::RegisterWatch { prefix } => self.register_watch(prefix, caller),
+            Request::RegisterWatch { prefix, changes } => self.register_watch(prefix, changes, caller),
             Request::RegisterImport { entries, if_absent, fence } => {
                 self.register_import(entries, if_absent, fence)
             }

@@ -4,14 +4,14 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixListener;
 use std::path::Path;
-use std::process::Output;
+use std::process::{Output, Stdio};
 use std::thread;
 
 use serde_json::{Value, json};
 
 use crate::locks::lock;
 use crate::protocol::dev_agent;
-use crate::support::{Agent, bruit, wait_until};
+use crate::support::{Agent, JsonLines, KillOnDrop, bruit, wait_until};
 
 fn register(agent: &Agent, args: &str) -> Output {
     agent.cli(&["register"].into_iter().chain(args.split(' ')).collect::<Vec<_>>())
@@ -306,4 +306,32 @@ fn json_refusals_have_codes_although_their_exit_code_is_the_same() {
             "{store}"
         );
     }
+}
+
+#[test]
+fn watch_prints_whole_snapshots_or_only_their_changes() {
+    let (_dir, agent) = dev_agent();
+    for key in ["c/a", "c/b", "c/c"] {
+        assert_outcome(&register(&agent, &format!("put {key} old")), 0, "");
+    }
+
+    let watch = |options: &[&str]| {
+        let mut command = bruit();
+        command
+            .args(["register", "watch", "c/", "--json"])
+            .args(options)
+            .arg("--control")
+            .arg(&agent.control);
+        let mut child = KillOnDrop(command.stdout(Stdio::piped()).spawn().expect("the process starts"));
+        (JsonLines::of(&mut child.0), child)
+    };
+    let ((whole, _first), (changes, _second)) = (watch(&[]), watch(&["--changes"]));
+    let count = |rows: &Value| rows.as_array().map(Vec::len);
+    changes.wait("all keys", |line| count(&line["register_changes"]["put"]) == Some(3));
+
+    assert_outcome(&register(&agent, "delete c/a"), 0, "");
+    whole.wait("the other keys", |line| count(&line["registers"]) == Some(2));
+    changes.wait("only the delete", |line| {
+        line["register_changes"]["deleted"] == json!(["c/a"]) && line["register_changes"]["put"] == json!([])
+    });
 }

@@ -10,6 +10,7 @@ use bruit_core::registers::{
 };
 use bruit_core::sorted::SortedMap;
 
+use super::unsettled_writes::UnsettledWrites;
 use super::update_turns::Turns;
 use super::updates::Updates;
 use crate::base::oneshot::ResultSender;
@@ -65,6 +66,9 @@ pub(super) struct RegisterCallers {
     pub(super) delayed: VecDeque<(Time, RegisterRequest, Caller)>,
     pub(super) in_flight: SortedMap<RequestId, Caller>,
     pub(super) updates: Updates,
+    pub(super) unsettled: UnsettledWrites<(RegisterRequest, Caller)>,
+    /// The retries that the node must still be told of: each key, and the pause.
+    pub(super) retries: VecDeque<(Arc<str>, Duration)>,
     /// When the leader last finished a request of this member.
     pub(super) served_at: Option<Time>,
     /// Whether a request is being submitted. The steps that this takes must not submit further requests.
@@ -78,6 +82,8 @@ impl RegisterCallers {
             delayed: VecDeque::new(),
             in_flight: SortedMap::new(),
             updates: Updates::default(),
+            unsettled: UnsettledWrites::new(),
+            retries: VecDeque::new(),
             served_at: None,
             is_submitting: false,
         }

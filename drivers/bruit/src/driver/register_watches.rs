@@ -1,10 +1,8 @@
 //! Shares the node's watches of the registers among the handles, and keeps the latest item of each.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use bruit_core::registers::{Register, RegisterError as ErrorKind};
+use bruit_core::registers::{RegisterError as ErrorKind, RegisterSnapshot};
 use bruit_core::sorted::SortedMap;
 use bruit_core::{Command, Event, Outbox, Rejected, Time};
 
@@ -16,14 +14,14 @@ use crate::error::register::RegisterError;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An item of a watch: a snapshot, or the reason why the last one may be stale.
-pub(crate) type WatchItem = Result<BTreeMap<String, Register>, RegisterError>;
+pub(crate) type WatchItem = Result<RegisterSnapshot, RegisterError>;
 
 #[derive(Debug, Default)]
 struct SharedWatch {
     readers: usize,
     /// The number of items so far.
     serial: u64,
-    latest: Option<Arc<WatchItem>>,
+    latest: Option<WatchItem>,
     is_rejected: bool,
 }
 
@@ -88,22 +86,16 @@ impl Driver {
         }
     }
 
-    pub(super) fn on_registers_changed(
-        &mut self,
-        prefix: &str,
-        result: Result<Vec<(String, Register)>, ErrorKind>,
-    ) {
+    pub(super) fn on_registers_changed(&mut self, prefix: &str, result: Result<RegisterSnapshot, ErrorKind>) {
         let Some(watch) = self.callers.register_watches.by_prefix.get_mut(prefix) else { return };
-        let item = result
-            .map(BTreeMap::from_iter)
-            .map_err(|kind| RegisterError::with_member_names(kind, &self.node));
+        let item = result.map_err(|kind| RegisterError::with_member_names(kind, &self.node));
         watch.serial += 1;
-        watch.latest = Some(Arc::new(item));
+        watch.latest = Some(item);
         self.waiters.wake(&Topic::Registers(prefix.to_owned()));
     }
 
     /// Returns the latest item with its serial number, if that exceeds `seen`.
-    pub(crate) fn register_watch_item(&self, prefix: &str, seen: u64) -> Option<(u64, &Arc<WatchItem>)> {
+    pub(crate) fn register_watch_item(&self, prefix: &str, seen: u64) -> Option<(u64, &WatchItem)> {
         let watch =
             self.callers.register_watches.by_prefix.get(prefix).filter(|watch| watch.serial > seen)?;
         Some((watch.serial, watch.latest.as_ref()?))

@@ -7,19 +7,20 @@ use std::time::Duration;
 use bruit_core::election::Leadership::{Following, Leading};
 use bruit_core::registers::{
     Dequeued, RegisterError as ErrorKind, RegisterRequest, RegisterResponse, RegisterState, RequestId,
+    RequestQueue,
 };
 use bruit_core::{Command, Event, Notice, Outbox, Rejected, Time};
 
 use super::Driver;
 use super::callers::Issuer;
 use super::register_callers::{CallKind, Caller, Recipient};
-use super::update_turns::{Application, Offer, ProgressCall, Turns, UpdateId};
-use super::updates::TurnRequest;
+use super::update_batch::{Application, ProgressCall, UpdateId};
+use super::update_turns::{Offer, Timeouts, TurnRequest, Turns};
 use crate::error::register::{RegisterCall, RegisterError, RegisterResult};
 use crate::platform::simulator::Simulator;
 use crate::subscriptions::notices::DriverNotice;
 
-/// A leader counts as overloaded, and not as silent, for the default timeout divided by this after a result.
+/// A leader does not count as silent for the default timeout divided by this after a result.
 const SERVED_RECENTLY_DIVISOR: u32 = 4;
 
 impl Driver {
@@ -70,7 +71,8 @@ impl Driver {
             return ProgressCall::failed(ErrorKind::Rejected(Rejected::Stopped).into());
         }
 
-        let timeout = application.terms.within.unwrap_or(Duration::MAX).min(self.register_timeout());
+        let left = application.deadline.map(|deadline| deadline.since(self.clock.now()));
+        let timeout = left.unwrap_or_else(|| self.register_timeout());
         self.change_turns(key, out, |turns, now| turns.apply(application, timeout, now))
     }
 
@@ -86,7 +88,7 @@ impl Driver {
         value: Option<&[u8]>,
         out: &mut Outbox,
     ) -> Option<ProgressCall> {
-        self.change_turns(key, out, |turns, _| turns.propose(caller, offer, value))
+        self.change_turns(key, out, |turns, now| turns.propose(caller, offer, value, now))
     }
 
     pub(crate) fn leave_turns(&mut self, key: &Arc<str>, id: UpdateId, out: &mut Outbox) {
@@ -136,7 +138,9 @@ impl Driver {
 
     fn enter_queue(&mut self, request: RegisterRequest, caller: Caller, now: Time) {
         let within = caller.waits_until.map(|until| until.since(now));
-        self.callers.registers.queue.push((request, caller), within, now);
+        let callers = &mut self.callers.registers;
+        let queue = callers.unsettled.queue_for(&request).unwrap_or(&mut callers.queue);
+        queue.push((request, caller), within, now);
     }
 
     fn release_delayed_requests(&mut self) {
@@ -154,7 +158,8 @@ impl Driver {
     pub(super) fn next_register_deadline(&self) -> Option<Time> {
         let callers = &self.callers.registers;
         let delayed = callers.delayed.front().map(|(until, ..)| *until);
-        [delayed, callers.queue.next_deadline(), callers.updates.next_deadline()].into_iter().flatten().min()
+        let queued = [callers.queue.next_deadline(), callers.unsettled.next_deadline()];
+        [delayed, callers.updates.next_deadline()].into_iter().chain(queued).flatten().min()
     }
 
     /// Fails the queued requests that have timed out, and submits those that the node has capacity for.
@@ -164,6 +169,11 @@ impl Driver {
         }
 
         self.release_delayed_requests();
+        while let Some((_, caller)) = self.callers.registers.unsettled.pop_expired(self.clock.now()) {
+            self.finish_register_request(caller, Err(self.timeout_error(RegisterState::KeyBacklog)));
+        }
+        self.announce_retries(out);
+
         while !(self.callers.registers.queue.is_empty() && self.callers.registers.updates.is_quiet()) {
             self.continue_updates();
 
@@ -178,36 +188,66 @@ impl Driver {
                     self.submit_register_command(command, caller, out);
                 }
                 Some(Dequeued::Ready((_, caller)) | Dequeued::Expired((_, caller))) => {
-                    self.finish_register_request(caller, Err(self.queue_timeout_error()));
+                    self.finish_register_request(
+                        caller,
+                        Err(self.timeout_error(RegisterState::MemberBacklog)),
+                    );
                 }
                 None => return,
             }
         }
     }
 
+    fn announce_retries(&mut self, out: &mut Outbox) {
+        self.callers.registers.is_submitting = true;
+        while let Some((key, after)) = self.callers.registers.retries.pop_front() {
+            self.step(Event::Command(Command::AnnounceRetry { key: key.to_string(), after }), out);
+        }
+        self.callers.registers.is_submitting = false;
+    }
+
     /// Handles the deadlines of the updates, and queues their requests.
     fn continue_updates(&mut self) {
         let now = self.clock.now();
         while let Some(key) = self.callers.registers.updates.due_key(now) {
-            let error = self.queue_timeout_error();
-            self.callers.registers.updates.change(&key, now, |turns| turns.expire(&error, now));
+            let errors = Timeouts {
+                before_turn: self.timeout_error(RegisterState::KeyBacklog),
+                in_turn: self.unavailable_error(self.stalled_register_state()),
+            };
+            if self.callers.registers.updates.change(&key, now, |turns| turns.expire(&errors, now)) {
+                let reads = RequestQueue::new(self.register_timeout());
+                self.callers.registers.unsettled.insert(key, reads);
+            }
         }
 
-        while let Some(TurnRequest { key, mut request, terms }) = self.callers.registers.updates.pop_request()
+        while let Some((key, TurnRequest { request, deadline })) =
+            self.callers.registers.updates.pop_request()
         {
-            request.fence = terms.fence;
-            self.queue_new_register_request(request, terms.within, Recipient::Turn(key));
+            let within = deadline.map(|deadline| deadline.since(now));
+            self.queue_new_register_request(request, within, Recipient::Turn(key));
         }
     }
 
-    fn queue_timeout_error(&self) -> RegisterError {
-        let recently = self.clock.now() - self.register_timeout() / SERVED_RECENTLY_DIVISOR;
+    /// Returns the error of a request whose time has ended in `queue`. It names the leader only if that holds the
+    /// queue up.
+    fn timeout_error(&self, queue: RegisterState) -> RegisterError {
+        let now = self.clock.now();
+        let recently = now - self.register_timeout() / SERVED_RECENTLY_DIVISOR;
         let is_served = self.callers.registers.served_at.is_some_and(|served_at| served_at >= recently);
 
-        let mut state = self.stalled_register_state();
-        if is_served && let RegisterState::LeaderSilent(leader) = state {
-            state = RegisterState::Overloaded(leader);
-        }
+        self.unavailable_error(match self.stalled_register_state() {
+            RegisterState::LeaderSilent(leader) if is_served => {
+                if self.node.registers().is_leader_full(now) {
+                    RegisterState::Overloaded(leader)
+                } else {
+                    queue
+                }
+            }
+            state => state,
+        })
+    }
+
+    fn unavailable_error(&self, state: RegisterState) -> RegisterError {
         RegisterError::with_member_names(ErrorKind::Unavailable(state), &self.node)
     }
 
@@ -283,10 +323,13 @@ impl Driver {
                     environment.seed().map_or(max, |[byte, ..]| max * u32::from(byte) / u32::from(u8::MAX))
                 };
                 let now = self.clock.now();
-                self.callers
-                    .registers
-                    .updates
-                    .change(&key, now, |turns| turns.on_result(result, jitter, now));
+                let callers = &mut self.callers.registers;
+                let pause = callers.updates.change(&key, now, |turns| turns.on_result(result, jitter, now));
+                callers.retries.extend(pause.map(|pause| (Arc::clone(&key), pause)));
+
+                for (read, caller) in callers.unsettled.settle(&key) {
+                    self.enter_queue(read, caller, now);
+                }
             }
         }
     }
@@ -307,7 +350,8 @@ impl Driver {
         let stopped = RegisterError::from(ErrorKind::Rejected(Rejected::Stopped));
         let delayed =
             std::mem::take(&mut self.callers.registers.delayed).into_iter().map(|(.., caller)| caller);
-        for caller in self.callers.registers.queue.drain().map(|(_, caller)| caller).chain(delayed) {
+        let queued = self.callers.registers.unsettled.drain().chain(self.callers.registers.queue.drain());
+        for caller in queued.map(|(_, caller)| caller).chain(delayed) {
             self.finish_register_request(caller, Err(stopped.clone()));
         }
         self.callers.registers.updates.fail_all(&stopped);

@@ -15,11 +15,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bruit_core::registers::{Fence, Register, RegisterError as ErrorKind, RegisterRequest, RegisterResponse};
+use bruit_core::registers::{Register, RegisterError as ErrorKind, RegisterRequest, RegisterResponse};
 use bruit_core::sorted::{SortedMap, SortedSet};
-use bruit_core::{Backoff, Expect, Time, Version};
+use bruit_core::{Backoff, Expect, Time};
 
-use crate::base::oneshot::{Call, ResultSender};
+use super::update_batch::{
+    Application, Batch, Deadlines, Progress, ProgressCall, ProgressSender, Terms, UpdateId, wake_all,
+};
 use crate::error::register::{RegisterError, RegisterResult};
 
 /// The longest delays after conflicts. The first is about the duration of a commit.
@@ -28,36 +30,6 @@ const CONFLICT_DELAY: Backoff = Backoff::new(Duration::from_millis(4), Duration:
 const CHANGE_TIME_MIN: Duration = Duration::from_millis(20);
 /// A turn pauses for at most its timeout divided by this, so that the waiting updates do not expire meanwhile.
 const PAUSE_DIVISOR: u32 = 8;
-
-/// Identifies an update. Earlier updates have lower ids.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct UpdateId(pub(super) u64);
-
-/// What updates must have in common to share a write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Terms {
-    pub(crate) fence: Option<Fence>,
-    /// The timeout of each request, if the caller has chosen one.
-    pub(crate) within: Option<Duration>,
-    /// Set for an update that shares no write.
-    pub(crate) alone: Option<UpdateId>,
-}
-
-/// Why a caller is woken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Progress {
-    /// The turn has read this version, and waits for the caller's change.
-    Invited(Option<Version>),
-    /// The register has had the value that the caller saw, and then the caller's change, if there was one.
-    Committed,
-    /// Nothing has changed, and the caller needs another turn.
-    Retry,
-    /// The shared write was rejected. Only a write of its own shows whether the caller's change is the cause.
-    RetryAlone,
-}
-
-pub(crate) type ProgressCall = Call<Progress, RegisterError>;
-type ProgressSender = ResultSender<Progress, RegisterError>;
 
 /// The value to which a caller applies its change.
 #[derive(Debug)]
@@ -77,13 +49,26 @@ impl Offer {
     }
 }
 
-/// A caller's request for a turn.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Application {
-    pub(crate) id: UpdateId,
-    pub(crate) terms: Terms,
-    /// The number of turns that have ended before the caller had applied its change.
-    pub(crate) misses: u32,
+/// The errors of the callers whose time ends.
+pub(super) struct Timeouts {
+    /// For one that has waited for its turn.
+    pub(super) before_turn: RegisterError,
+    /// For one that has waited for the leader.
+    pub(super) in_turn: RegisterError,
+}
+
+/// The read or the write of a turn.
+#[derive(Debug)]
+pub(super) struct TurnRequest {
+    pub(super) request: RegisterRequest,
+    pub(super) deadline: Option<Time>,
+}
+
+impl TurnRequest {
+    fn new(mut request: RegisterRequest, terms: Terms, deadlines: &Deadlines) -> Self {
+        request.fence = terms.fence;
+        Self { request, deadline: deadlines.latest() }
+    }
 }
 
 #[derive(Debug)]
@@ -94,63 +79,6 @@ struct Waiter {
     sender: ProgressSender,
 }
 
-/// The callers of one turn, and the value that their changes have produced.
-#[derive(Debug)]
-struct Batch {
-    terms: Terms,
-    expect: Expect,
-    value: Option<Arc<[u8]>>,
-    /// The callers that have not responded yet.
-    invited: SortedSet<UpdateId>,
-    /// The callers whose changes `value` contains. Some may have been dropped since.
-    changed: Vec<Change>,
-    /// The callers whose changes have failed on an unconfirmed value.
-    failed: Vec<ProgressSender>,
-    closes_at: Time,
-    pause_max: Duration,
-}
-
-#[derive(Debug)]
-struct Change {
-    sender: ProgressSender,
-    /// Whether the change has made the value longer, and so may exceed the quota.
-    has_grown: bool,
-}
-
-impl Batch {
-    fn new(terms: Terms, expect: Expect, value: Option<Arc<[u8]>>, pause_max: Duration) -> Self {
-        let (changed, failed) = (Vec::new(), Vec::new());
-        Self {
-            terms,
-            expect,
-            value,
-            invited: SortedSet::new(),
-            changed,
-            failed,
-            closes_at: Time::ZERO,
-            pause_max,
-        }
-    }
-
-    /// Adds a caller's new value, or `None` if its change has failed.
-    fn accept(&mut self, value: Option<&[u8]>) -> ProgressCall {
-        let (sender, call) = ProgressCall::channel();
-        match value {
-            Some(value) => {
-                let previous = self.value.replace(value.into());
-                let has_grown = previous.is_none_or(|previous| previous.len() < value.len());
-                self.changed.push(Change { sender, has_grown });
-            }
-            None => self.failed.push(sender),
-        }
-        call
-    }
-
-    fn wake_all(self, result: &Result<Progress, RegisterError>) {
-        wake_all(self.changed.into_iter().map(|change| change.sender).chain(self.failed), result);
-    }
-}
-
 #[derive(Debug, Default)]
 enum Stage {
     #[default]
@@ -158,6 +86,7 @@ enum Stage {
     Reading {
         terms: Terms,
         readers: SortedMap<UpdateId, Waiter>,
+        deadlines: Deadlines,
     },
     Changing(Batch),
     Writing(Batch),
@@ -205,24 +134,28 @@ impl Turns {
         caller: Application,
         offer: &Offer,
         value: Option<&[u8]>,
+        now: Time,
     ) -> Option<ProgressCall> {
+        if caller.deadline.is_some_and(|deadline| deadline <= now) {
+            return None;
+        }
         if let Stage::Changing(batch) = &mut self.stage
             && batch.invited.contains(&caller.id)
         {
             let is_current = batch.changed.len() == offer.changes && batch.invited.remove(&caller.id);
-            return is_current.then(|| batch.accept(value));
+            return is_current.then(|| batch.accept(caller, value, now));
         }
 
         if !offer.is_confirmed() || value.is_none() || self.late.is_some() {
             return None;
         }
         let late = Batch::new(caller.terms, offer.expect, offer.value.clone(), offer.pause_max);
-        Some(self.late.insert(late).accept(value))
+        Some(self.late.insert(late).accept(caller, value, now))
     }
 
     /// Ends the changes if a dropped caller has made one. A later write of that caller's task must follow it.
     pub(super) fn close_abandoned(&mut self) {
-        let is_abandoned = |batch: &Batch| batch.changed.iter().any(|change| change.sender.is_abandoned());
+        let is_abandoned = |batch: &Batch| batch.changed.values().any(|change| change.sender.is_abandoned());
         self.late.take_if(|late| is_abandoned(late));
         if let Stage::Changing(batch) = &mut self.stage
             && is_abandoned(batch)
@@ -253,24 +186,38 @@ impl Turns {
         ids.into_iter().filter_map(|id| Some((id, self.take_waiter(id)?))).collect()
     }
 
-    /// Fails the callers whose turn has not come in time.
-    pub(super) fn expire(&mut self, error: &RegisterError, now: Time) {
+    /// Fails the callers whose time has ended. Returns whether the turn's write contains the change of one of them.
+    pub(super) fn expire(&mut self, errors: &Timeouts, now: Time) -> bool {
         while let Some(&(_, id)) = self.expiries.first().filter(|(expires_at, _)| *expires_at <= now)
             && let Some(waiter) = self.take_waiter(id)
         {
-            waiter.sender.send(Err(error.clone()));
+            waiter.sender.send(Err(errors.before_turn.clone()));
+        }
+        if let Some(late) = self.late.take_if(|late| late.deadlines.earliest().is_some_and(|at| at <= now)) {
+            late.wake_all(&Err(errors.before_turn.clone()));
+        }
+
+        match &mut self.stage {
+            Stage::Reading { readers, deadlines, .. } => {
+                let expired =
+                    std::iter::from_fn(|| deadlines.pop_early(now)).filter_map(|id| readers.remove(&id));
+                wake_all(expired.map(|reader| reader.sender), &Err(errors.in_turn.clone()));
+                false
+            }
+            Stage::Writing(batch) => batch.expire(&errors.in_turn, now),
+            Stage::Idle | Stage::Changing(_) | Stage::BackingOff { .. } => false,
         }
     }
 
     /// Moves to the next stage if the current one has ended. Returns the request that this stage needs.
-    pub(super) fn advance(&mut self, key: &str, now: Time) -> Option<(RegisterRequest, Terms)> {
+    pub(super) fn advance(&mut self, key: &str, now: Time) -> Option<TurnRequest> {
         let is_over = self.stage_deadline().is_some_and(|deadline| deadline <= now);
         match std::mem::take(&mut self.stage) {
             Stage::Changing(batch) if is_over || batch.invited.is_empty() => {
                 if !batch.changed.is_empty() {
                     return self.write(key, batch);
                 }
-                wake_all(batch.failed, &Ok(Progress::Retry));
+                batch.wake_all(&Ok(Progress::Retry));
             }
             Stage::BackingOff { .. } if is_over => {}
             Stage::Idle => {}
@@ -287,28 +234,35 @@ impl Turns {
             return self.write(key, late);
         }
         let terms = self.waiting.values().next()?.application.terms;
-        self.stage = Stage::Reading { terms, readers: self.take_waiters(terms) };
-        Some((RegisterRequest::get(key), terms))
+        let (readers, mut deadlines) = (self.take_waiters(terms), Deadlines::default());
+        readers.values().for_each(|reader| deadlines.add(reader.application));
+
+        let read = TurnRequest::new(RegisterRequest::get(key), terms, &deadlines);
+        self.stage = Stage::Reading { terms, readers, deadlines };
+        Some(read)
     }
 
-    fn write(&mut self, key: &str, batch: Batch) -> Option<(RegisterRequest, Terms)> {
-        let write = (RegisterRequest::put(key, batch.value.as_deref()?).expect(batch.expect), batch.terms);
+    fn write(&mut self, key: &str, batch: Batch) -> Option<TurnRequest> {
+        let write = RegisterRequest::put(key, batch.value.as_deref()?).expect(batch.expect);
+        let write = TurnRequest::new(write, batch.terms, &batch.deadlines);
         self.stage = Stage::Writing(batch);
         Some(write)
     }
 
     /// Handles the result of the turn's request. `jitter` returns a random share of a duration.
+    ///
+    /// After a conflict, returns the pause before the next attempt.
     pub(super) fn on_result(
         &mut self,
         result: RegisterResult,
         jitter: impl FnOnce(Duration) -> Duration,
         now: Time,
-    ) {
+    ) -> Option<Duration> {
         // The kind of response comes from the leader, so a mismatch must not cause a panic.
         let failure = |result: RegisterResult| result.err().unwrap_or_else(|| ErrorKind::Unknown.into());
 
         match (std::mem::take(&mut self.stage), result) {
-            (Stage::Reading { terms, readers }, Ok(RegisterResponse::Value(register))) => {
+            (Stage::Reading { terms, readers, .. }, Ok(RegisterResponse::Value(register))) => {
                 self.invite(terms, readers, register, now);
             }
             (Stage::Reading { readers, .. }, result) => {
@@ -318,10 +272,13 @@ impl Turns {
                 self.conflicts = 0;
                 batch.wake_all(&Ok(Progress::Committed));
             }
-            (Stage::Writing(batch), result) => self.on_write_failed(batch, failure(result), jitter, now),
+            (Stage::Writing(batch), result) => {
+                return self.on_write_failed(batch, &failure(result), jitter, now);
+            }
             // The node has stopped while it rejected the request, which has ended the turn.
             (stage, _) => self.stage = stage,
         }
+        None
     }
 
     /// Starts the changes. Those who have applied during the read wait for the next one, because this value may be
@@ -339,7 +296,7 @@ impl Turns {
             Batch::new(terms, expect, register.map(|register| register.value.into()), Duration::ZERO);
 
         for (id, reader) in readers {
-            batch.pause_max = reader.timeout / PAUSE_DIVISOR;
+            batch.pause_max = batch.pause_max.max(reader.timeout / PAUSE_DIVISOR);
             let change_time = Backoff::new(CHANGE_TIME_MIN, batch.pause_max).nth(reader.application.misses);
             batch.closes_at = batch.closes_at.max(now + change_time);
 
@@ -352,28 +309,18 @@ impl Turns {
     fn on_write_failed(
         &mut self,
         batch: Batch,
-        error: RegisterError,
+        error: &RegisterError,
         jitter: impl FnOnce(Duration) -> Duration,
         now: Time,
-    ) {
-        let is_conflict = matches!(error.kind(), ErrorKind::Conflict { .. });
-        if is_conflict {
-            let delay = jitter(CONFLICT_DELAY.nth(self.conflicts).min(batch.pause_max));
-            self.stage = Stage::BackingOff { until: now + delay };
-            self.conflicts = self.conflicts.saturating_add(1);
-        }
+    ) -> Option<Duration> {
+        let pause_max = batch.pause_max;
+        batch.on_write_failed(error);
+        let ErrorKind::Conflict { .. } = error.kind() else { return None };
 
-        // Conflicts count for those without a change too, so that their attempts end in time.
-        wake_all(batch.failed, &if is_conflict { Err(error.clone()) } else { Ok(Progress::Retry) });
-
-        // One change may have exceeded the quota, which the others fit.
-        let may_be_anothers_fault = matches!(error.kind(), ErrorKind::Rejected(_))
-            && batch.changed.len() > 1
-            && batch.changed.iter().any(|change| change.has_grown);
-        for Change { sender, has_grown } in batch.changed {
-            let retry = if has_grown { Progress::RetryAlone } else { Progress::Retry };
-            sender.send(if may_be_anothers_fault { Ok(retry) } else { Err(error.clone()) });
-        }
+        let pause = jitter(CONFLICT_DELAY.nth(self.conflicts).min(pause_max));
+        self.stage = Stage::BackingOff { until: now + pause };
+        self.conflicts = self.conflicts.saturating_add(1);
+        Some(pause)
     }
 
     fn stage_deadline(&self) -> Option<Time> {
@@ -391,14 +338,21 @@ impl Turns {
 
     pub(super) fn next_deadline(&self) -> Option<Time> {
         let expiry = self.expiries.first().map(|(expires_at, _)| *expires_at);
-        expiry.into_iter().chain(self.stage_deadline()).min()
+        let late = self.late.as_ref().and_then(|late| late.deadlines.earliest());
+        let in_turn = match &self.stage {
+            Stage::Reading { deadlines, .. } | Stage::Writing(Batch { deadlines, .. }) => {
+                deadlines.next_early()
+            }
+            Stage::Idle | Stage::Changing(_) | Stage::BackingOff { .. } => self.stage_deadline(),
+        };
+        [expiry, late, in_turn].into_iter().flatten().min()
     }
 
     /// Returns whether every caller that the turn's request serves has been dropped.
     pub(super) fn is_request_abandoned(&self) -> bool {
         match &self.stage {
             Stage::Reading { readers, .. } => readers.is_empty(),
-            Stage::Writing(batch) => batch.changed.iter().all(|change| change.sender.is_abandoned()),
+            Stage::Writing(batch) => batch.changed.values().all(|change| change.sender.is_abandoned()),
             Stage::Idle | Stage::Changing(_) | Stage::BackingOff { .. } => true,
         }
     }
@@ -423,8 +377,40 @@ impl Turns {
     }
 }
 
-fn wake_all(senders: impl IntoIterator<Item = ProgressSender>, result: &Result<Progress, RegisterError>) {
-    for sender in senders {
-        sender.send(result.clone());
+#[cfg(test)]
+mod tests {
+    use bruit_core::Version;
+    use bruit_core::registers::RegisterState;
+
+    use super::*;
+
+    fn at(seconds: u64) -> Time {
+        Time::ZERO + Duration::from_secs(seconds)
+    }
+
+    // Rule I15.
+    #[test]
+    fn shared_write_outlasts_its_hurried_caller() {
+        let terms = Terms { fence: None, alone: None };
+        let callers =
+            [1, 5].map(|id| Application { id: UpdateId(id), terms, deadline: Some(at(id)), misses: 0 });
+        let mut turns = Turns::default();
+        let _invitations = callers.map(|caller| turns.apply(caller, Duration::from_secs(caller.id.0), at(0)));
+        assert_eq!(turns.advance("k", at(0)).expect("a read").deadline, Some(at(5)));
+        turns.on_result(Ok(RegisterResponse::Value(None)), |max| max, at(0));
+
+        let [hurried, patient] = callers.map(|caller| {
+            let offer = turns.offer(caller.id).expect("invited");
+            turns.propose(caller, &offer, Some(b"new"), at(0)).expect("accepted")
+        });
+        assert_eq!(turns.advance("k", at(0)).expect("a write").deadline, Some(at(5)));
+        assert_eq!(turns.next_deadline(), Some(at(1)));
+
+        let error = RegisterError::from(ErrorKind::Unavailable(RegisterState::KeyBacklog));
+        assert!(turns.expire(&Timeouts { before_turn: error.clone(), in_turn: error }, at(1)));
+        assert_eq!(hurried.wait().expect_err("too late").kind(), &ErrorKind::Unknown);
+
+        turns.on_result(Ok(RegisterResponse::Written(Version::default())), |max| max, at(2));
+        assert_eq!(patient.wait().expect("in time"), Progress::Committed);
     }
 }

@@ -7,19 +7,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bruit_core::Time;
-use bruit_core::registers::RegisterRequest;
 use bruit_core::sorted::{SortedMap, SortedSet};
 
-use super::update_turns::{Terms, Turns, UpdateId};
+use super::update_batch::UpdateId;
+use super::update_turns::{TurnRequest, Turns};
 use crate::error::register::RegisterError;
-
-/// The read or the write of a turn.
-#[derive(Debug)]
-pub(super) struct TurnRequest {
-    pub(super) key: Arc<str>,
-    pub(super) request: RegisterRequest,
-    pub(super) terms: Terms,
-}
 
 #[derive(Debug, Default)]
 pub(super) struct Updates {
@@ -27,7 +19,7 @@ pub(super) struct Updates {
     /// The next deadline of each key that has one.
     deadlines: SortedSet<(Time, Arc<str>)>,
     /// The requests that the driver must start.
-    requests: VecDeque<TurnRequest>,
+    requests: VecDeque<(Arc<str>, TurnRequest)>,
     last_id: u64,
 }
 
@@ -49,9 +41,7 @@ impl Updates {
         }
 
         let result = input(turns);
-        if let Some((request, terms)) = turns.advance(key, now) {
-            self.requests.push_back(TurnRequest { key: Arc::clone(key), request, terms });
-        }
+        self.requests.extend(turns.advance(key, now).map(|request| (Arc::clone(key), request)));
 
         self.deadlines.extend(turns.next_deadline().map(|deadline| (deadline, Arc::clone(key))));
         if turns.is_idle() {
@@ -60,7 +50,7 @@ impl Updates {
         result
     }
 
-    pub(super) fn pop_request(&mut self) -> Option<TurnRequest> {
+    pub(super) fn pop_request(&mut self) -> Option<(Arc<str>, TurnRequest)> {
         self.requests.pop_front()
     }
 

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bruit_core::registers::{Fence, RegisterError as ErrorKind, RegisterRequest, RegisterState};
+use bruit_core::registers::{
+    Fence, RegisterError as ErrorKind, RegisterRequest, RegisterSnapshot, RegisterState,
+};
 use bruit_core::text::quoted;
 
 use crate::base::waiters::Topic;
@@ -87,14 +89,14 @@ impl<W: WakeUp> RegisterClient<W> {
     /// # Errors
     /// The key is too long, or the client's lock was not held.
     pub(crate) fn update(&self, key: &str) -> Result<Update<'_, W>, RegisterError> {
-        let terms = Terms { fence: self.fence()?, within: self.timeout, alone: None };
+        let terms = Terms { fence: self.fence()?, alone: None };
         RegisterRequest::get(key).validate().map_err(ErrorKind::Rejected)?;
-        Ok(Update::new(&self.shared, key, terms))
+        Ok(Update::new(&self.shared, key, terms, self.timeout))
     }
 
     pub(crate) fn watch(&self, prefix: String) -> (WatchUse<W>, WatchCursor) {
         let seen = self.shared.change(|driver, out| driver.begin_register_watch(&prefix, out));
-        let cursor = WatchCursor { prefix: prefix.clone(), seen, last: None };
+        let cursor = WatchCursor { prefix: prefix.clone(), seen, last: None, is_stale: false };
         (WatchUse { shared: Arc::clone(&self.shared), prefix }, cursor)
     }
 
@@ -147,7 +149,9 @@ impl<W: WakeUp> Drop for WatchUse<W> {
 pub(crate) struct WatchCursor {
     prefix: String,
     seen: u64,
-    last: Option<Arc<WatchItem>>,
+    last: Option<RegisterSnapshot>,
+    /// Whether the latest item was an error.
+    is_stale: bool,
 }
 
 impl WatchCursor {
@@ -156,14 +160,17 @@ impl WatchCursor {
     }
 
     /// Returns the next item. One that the node has repeated for a new reader is skipped.
-    pub(crate) fn next(&mut self, driver: &Driver) -> Option<Arc<WatchItem>> {
+    pub(crate) fn next(&mut self, driver: &Driver) -> Option<WatchItem> {
         let (serial, item) = driver.register_watch_item(&self.prefix, self.seen)?;
         self.seen = serial;
 
-        let is_repeated = match (self.last.as_deref(), &**item) {
-            (Some(Ok(last)), Ok(rows)) => last == rows,
-            (last, item) => last.is_some_and(Result::is_err) && item.is_err(),
+        let was_stale = std::mem::replace(&mut self.is_stale, item.is_err());
+        let snapshot = match item {
+            Ok(snapshot) => snapshot.since(self.last.as_ref()),
+            Err(error) => return (!was_stale).then(|| Err(error.clone())),
         };
-        (!is_repeated).then(|| Arc::clone(self.last.insert(Arc::clone(item))))
+        let is_new = self.last.is_none() || was_stale || snapshot.changed().next().is_some();
+        self.last = Some(snapshot.since(None));
+        is_new.then_some(Ok(snapshot))
     }
 }

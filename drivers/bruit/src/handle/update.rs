@@ -1,8 +1,9 @@
 //! The caller's side of an update of a register. The driver combines it with the member's other updates of that key.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use bruit_core::registers::{RegisterError as ErrorKind, RegisterRequest};
+use bruit_core::registers::{RegisterError as ErrorKind, RegisterRequest, RegisterState};
 use bruit_core::{Time, Version};
 
 use crate::driver::{Application, Offer, Progress, ProgressCall, Terms};
@@ -31,22 +32,36 @@ pub(crate) struct Update<'a, W: WakeUp> {
     application: Application,
     phase: Phase,
     conflicts: u32,
+    last_conflict: Option<ErrorKind>,
     /// The time from which a conflict ends the update.
-    deadline: Option<Time>,
+    gives_up_at: Option<Time>,
 }
 
 impl<'a, W: WakeUp> Update<'a, W> {
-    pub(super) fn new(shared: &'a Shared<W>, key: &str, terms: Terms) -> Self {
-        let application = Application { id: shared.lock().next_update_id(), terms, misses: 0 };
-        Self { shared, key: key.into(), application, phase: Phase::Waiting, conflicts: 0, deadline: None }
+    pub(super) fn new(shared: &'a Shared<W>, key: &str, terms: Terms, within: Option<Duration>) -> Self {
+        let mut driver = shared.lock();
+        let deadline = within.map(|within| driver.clock().now() + within.min(driver.register_timeout()));
+        let application = Application { id: driver.next_update_id(), terms, deadline, misses: 0 };
+
+        let (key, phase) = (key.into(), Phase::Waiting);
+        Self { shared, key, application, phase, conflicts: 0, last_conflict: None, gives_up_at: None }
     }
 
     /// Returns the value to change if it is this update's turn, and otherwise applies for one.
     ///
     /// # Errors
-    /// The update has missed its turns for `registers.timeout`.
+    /// The update has missed its turns for `registers.timeout`, or until its own deadline.
     pub(crate) fn next_step(&mut self) -> Result<Next, RegisterError> {
         if let Phase::Invited(version) = self.phase {
+            if self.is_overdue() {
+                let message =
+                    "registers unavailable: the update's time has ended before it wrote; allow more time";
+                return Err(RegisterError::new(
+                    ErrorKind::Unavailable(RegisterState::KeyBacklog),
+                    message.to_owned(),
+                ));
+            }
+
             let offer = self.shared.lock().update_offer(&self.key, self.application.id);
             if let Some(offer) = offer {
                 return Ok(Next::Change(offer));
@@ -98,27 +113,44 @@ impl<'a, W: WakeUp> Update<'a, W> {
             Err(error) if matches!(error.kind(), ErrorKind::Conflict { .. }) => {
                 self.on_conflict(error.kind().clone())?;
             }
+            // The pauses after the conflicts have used up the time.
+            Err(error) if *error.kind() == ErrorKind::Unavailable(RegisterState::KeyBacklog) => {
+                return Err(self
+                    .last_conflict
+                    .take()
+                    .map_or(error, |conflict| self.conflict_error(conflict)));
+            }
             Err(error) => return Err(error),
         }
         Ok(matches!(self.phase, Phase::Committed))
     }
 
+    fn is_overdue(&self) -> bool {
+        self.application.deadline.is_some_and(|deadline| deadline <= self.shared.lock().clock().now())
+    }
+
     fn on_conflict(&mut self, conflict: ErrorKind) -> Result<(), RegisterError> {
         self.conflicts = self.conflicts.saturating_add(1);
 
-        // The time counts from the first conflict, so that a preceding failover does not use it up.
+        // The default time counts from the first conflict, so that a preceding failover does not use it up.
         let driver = self.shared.lock();
         let now = driver.clock().now();
-        if now < *self.deadline.get_or_insert(now + driver.register_timeout()) {
-            return Ok(());
+        let gives_up_at = *self.gives_up_at.get_or_insert(now + driver.register_timeout());
+        if now >= self.application.deadline.unwrap_or(gives_up_at) {
+            return Err(self.conflict_error(conflict));
         }
 
+        self.last_conflict = Some(conflict);
+        Ok(())
+    }
+
+    fn conflict_error(&self, conflict: ErrorKind) -> RegisterError {
         let message = format!(
             "conflict: other writes intervened in all {} attempts of the update, which changed nothing; retry \
              later, or update the register under a lock",
             self.conflicts
         );
-        Err(RegisterError::new(conflict, message))
+        RegisterError::new(conflict, message)
     }
 }
 

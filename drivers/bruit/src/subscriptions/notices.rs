@@ -63,9 +63,11 @@ impl QueueLimits {
             Notice::Delivered { topic, payload, .. } => topic.len() + payload.len() + overhead,
             Notice::Query { name, payload, .. } => name.len() + payload.len(),
             Notice::Response { reply, .. } => reply.bytes(),
-            Notice::RegistersChanged { result: Ok(rows), .. } => {
-                rows.iter().map(|(key, register)| key.len() + register.value.len()).sum()
-            }
+            // A snapshot shares the rest with the previous one.
+            Notice::RegistersChanged { result: Ok(snapshot), .. } => snapshot
+                .changed()
+                .map(|(key, register)| key.len() + register.map_or(0, |new| new.value.len()))
+                .sum(),
             _ => 0,
         }
     }

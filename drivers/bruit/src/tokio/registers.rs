@@ -1,6 +1,5 @@
 //! The async handle to the registers.
 
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -8,7 +7,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bruit_core::registers::{
-    Fence, Register, RegisterError as RegisterErrorKind, RegisterRequest, RegisterResponse, RegisterState,
+    Fence, Register, RegisterError as RegisterErrorKind, RegisterRequest, RegisterResponse, RegisterSnapshot,
+    RegisterState,
 };
 use bruit_core::{Expect, Version};
 use futures_core::Stream;
@@ -78,18 +78,17 @@ impl RegisterWatch {
     }
 
     /// Waits for the next item. Returns `None` once the node has stopped. This method is cancel safe.
-    pub async fn next(&mut self) -> Option<Result<BTreeMap<String, Register>, RegisterError>> {
+    pub async fn next(&mut self) -> Option<Result<RegisterSnapshot, RegisterError>> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
 }
 
 impl Stream for RegisterWatch {
-    type Item = Result<BTreeMap<String, Register>, RegisterError>;
+    type Item = Result<RegisterSnapshot, RegisterError>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Self { watch, cursor, waiter } = self.get_mut();
         poll(&watch.shared, waiter, cx, |driver| cursor.next(driver))
-            .map(|item| item.map(Arc::unwrap_or_clone))
     }
 }
 

@@ -1,11 +1,11 @@
 //! The blocking handle to the registers.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bruit_core::registers::{
-    Fence, Register, RegisterError as RegisterErrorKind, RegisterRequest, RegisterResponse, RegisterState,
+    Fence, Register, RegisterError as RegisterErrorKind, RegisterRequest, RegisterResponse, RegisterSnapshot,
+    RegisterState,
 };
 use bruit_core::{Expect, Version};
 
@@ -76,10 +76,7 @@ impl RegisterWatch {
     }
 
     /// Waits up to `within` for the next item. Returns `None` on timeout, and once the node has stopped.
-    pub fn next_within(
-        &mut self,
-        within: Duration,
-    ) -> Option<Result<BTreeMap<String, Register>, RegisterError>> {
+    pub fn next_within(&mut self, within: Duration) -> Option<Result<RegisterSnapshot, RegisterError>> {
         let started = Instant::now();
         loop {
             let remaining = within.saturating_sub(started.elapsed());
@@ -89,14 +86,14 @@ impl RegisterWatch {
             let item = self.cursor.next(&driver);
             if item.is_some() || driver.has_ended() || started.elapsed() >= within {
                 drop(driver);
-                return item.map(Arc::unwrap_or_clone);
+                return item;
             }
         }
     }
 }
 
 impl Iterator for RegisterWatch {
-    type Item = Result<BTreeMap<String, Register>, RegisterError>;
+    type Item = Result<RegisterSnapshot, RegisterError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         self.next_within(Duration::MAX)

@@ -216,13 +216,14 @@ impl<'a> History<'a> {
     /// Places the requests in the order in which they began.
     fn check_order(&self) -> Result<(), Anomaly> {
         let mut in_flight: SortedMap<EventNumber, (Version, Option<Fence>)> = SortedMap::new();
-        let mut completed_position = START;
+        let mut completed: Vec<(EventNumber, Version)> = vec![(0, START)];
+        let mut positions: SortedMap<usize, Version> = SortedMap::new();
         let mut accepted_tokens: SortedMap<u64, u64> = SortedMap::new();
 
         for (index, operation) in self.operations.iter().enumerate() {
             while let Some(first) = in_flight.first_entry().filter(|first| *first.key() < operation.invoked) {
-                let (position, fence) = first.remove();
-                completed_position = completed_position.max(position);
+                let (event, (position, fence)) = first.remove_entry();
+                completed.push((event, position.max(completed[completed.len() - 1].1)));
                 if let Some(Fence { lock, token, .. }) = fence {
                     let highest = accepted_tokens.entry(lock).or_default();
                     *highest = token.max(*highest);
@@ -236,8 +237,13 @@ impl<'a> History<'a> {
 
             let fence = operation.request.fence.filter(|_| operation.may_have_recorded_fence());
             let token = fence.and_then(|fence| accepted_tokens.get(&fence.lock).copied()).unwrap_or(0);
-            let bound = LowerBound { position: completed_position, token };
+            let (_, current) =
+                completed[completed.partition_point(|(event, _)| *event < operation.as_of.max(1)) - 1];
+            let previous = operation.follows.and_then(|previous| positions.get(&previous)).copied();
+            let bound = LowerBound { position: current.max(previous.unwrap_or(START)), token };
+
             let position = self.place(index, fence, bound).map_err(|reason| (index, reason))?;
+            positions.insert(index, position);
             if let Some(completion) = completion {
                 in_flight.insert(completion.event, (position, fence));
             }

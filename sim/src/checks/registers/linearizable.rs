@@ -3,13 +3,14 @@
 
 use bruit_core::limits::FENCES_MAX;
 use bruit_core::registers::{RegisterError, RegisterOp, RegisterRequest, RegisterResponse, RequestId};
-use bruit_core::sorted::{Entry, SortedMap, SortedSet};
+use bruit_core::sorted::{SortedMap, SortedSet};
 use bruit_core::{Answer, Command, Expect, Node, Notice};
 
 use super::data_loss::{DataLoss, forks_table};
 use super::grants::Grants;
 use super::history::{Anomaly, History};
 use super::operation::{Completion, EventNumber, Operation, RegisterResult, is_committed};
+use super::watches::{Claim, Watches};
 use crate::base::Index;
 use crate::checks::Exemption;
 use crate::checks::context::CheckContext;
@@ -28,8 +29,7 @@ pub(crate) struct Linearizable {
     submitted: Option<Command>,
     /// Whether the next answer is that of a command in the trace.
     has_command: bool,
-    /// For each watch, the list that stands for its next snapshot.
-    watches: SortedMap<(Index, String), usize>,
+    watches: Watches,
     operations: Vec<Operation>,
     pending: SortedMap<(Index, RequestId), usize>,
     /// For each process and boot, the requests with an unknown outcome that no later result has settled.
@@ -72,13 +72,22 @@ impl Linearizable {
         }
     }
 
-    /// A snapshot of a watch is the result of a list that begins after the previous snapshot.
-    fn await_snapshot(&mut self, node: Index, prefix: &str, cx: &CheckContext<'_>) {
-        if let Entry::Vacant(watch) = self.watches.entry((node, prefix.to_owned())) {
-            watch.insert(self.operations.len());
-            self.event += 1;
-            self.record(node, RegisterRequest::list(prefix), cx);
-        }
+    /// Records the claim of a watch as a list that begins and ends now, but may return an earlier state.
+    fn on_claim(&mut self, node: Index, claim: Claim, cx: &CheckContext<'_>) {
+        self.interrupt_if_forged(cx);
+        let index = self.operations.len();
+        self.event += 1;
+        self.record(node, RegisterRequest::list(claim.prefix), cx);
+
+        let operation = &mut self.operations[index];
+        (operation.as_of, operation.follows) = (claim.as_of, claim.previous);
+        operation.follows_unknown.clear();
+        self.complete(
+            node,
+            index,
+            &Ok(RegisterResponse::List(claim.snapshot.to_map().into_iter().collect())),
+            cx,
+        );
     }
 
     fn record(&mut self, node: Index, request: RegisterRequest, cx: &CheckContext<'_>) {
@@ -107,6 +116,8 @@ impl Linearizable {
             boot,
             request,
             invoked: self.event,
+            as_of: self.event,
+            follows: None,
             completion: None,
             settled: EventNumber::MAX,
             follows_unknown,
@@ -188,7 +199,7 @@ impl Linearizable {
         for (index, operation) in operations.iter().enumerate() {
             if let Some(completion) = &operation.completion
                 && is_committed(&completion.result)
-                && let Some(start) = start_of(operation.invoked)
+                && let Some(start) = start_of(operation.as_of)
                 && start_of(completion.event) == Some(start)
             {
                 cx.count_evaluation();
@@ -237,6 +248,9 @@ impl Check<CheckContext<'_>> for Linearizable {
         self.event += 1;
         let exemption = self.data_loss.observe(event, cx.nodes);
         self.interrupt(exemption);
+        if let Some((node, claim)) = self.watches.observe(event, (self.event, self.operations.len()), cx) {
+            self.on_claim(node, claim, cx);
+        }
 
         match *event {
             Happening::Command { command, .. } => {
@@ -246,6 +260,7 @@ impl Check<CheckContext<'_>> for Linearizable {
                         | Command::RegisterWithin { .. }
                         | Command::RecoverRegisters(_)
                         | Command::WatchRegisters(_)
+                        | Command::UnwatchRegisters(_)
                 );
                 self.submitted = is_known.then(|| command.clone());
                 self.has_command = true;
@@ -260,7 +275,7 @@ impl Check<CheckContext<'_>> for Linearizable {
                         self.timed.push(self.operations.len());
                         self.on_accepted(node, *id, request, cx);
                     }
-                    (Some(Command::WatchRegisters(prefix)), Ok(_)) => self.await_snapshot(node, &prefix, cx),
+                    (Some(command), Ok(_)) => self.watches.on_accepted(node, command, self.event),
                     // The trace does not contain the requests that an application submits itself.
                     (None, Ok(Answer::Requested(_))) => {
                         assert!(!has_command, "CR1 knows every command that starts a register request");
@@ -269,20 +284,12 @@ impl Check<CheckContext<'_>> for Linearizable {
                     _ => {}
                 }
             }
-            Happening::Notice { node, notice: Notice::RegistersChanged { prefix, result: Ok(rows) } } => {
-                self.interrupt_if_forged(cx);
-                if let Some(index) = self.watches.remove(&(node, prefix.clone())) {
-                    self.complete(node, index, &Ok(RegisterResponse::List(rows.clone())), cx);
-                }
-                self.await_snapshot(node, prefix, cx);
-            }
             Happening::Notice { node, notice: Notice::Register { id, result } } => {
                 self.interrupt_if_forged(cx);
                 self.on_result(node, *id, result, cx);
             }
             Happening::Crashed { node } => {
                 self.pending.retain(|(requester, _), _| *requester != node);
-                self.watches.retain(|(watcher, _), _| *watcher != node);
             }
             _ => {}
         }
@@ -305,9 +312,11 @@ impl Check<CheckContext<'_>> for Linearizable {
 
 #[cfg(test)]
 mod tests {
+    use core::time::Duration;
+
     use bruit_core::Write;
     use bruit_core::locks::LockState;
-    use bruit_core::registers::{Fence, Recovery, RegisterState};
+    use bruit_core::registers::{Fence, Recovery, RegisterSnapshot, RegisterState};
 
     use super::*;
     use crate::checks::registers::tests::histories::{
@@ -330,6 +339,43 @@ mod tests {
             .ends()
             .assert_violation("misses");
         history().calls(1, get(), ABSENT).ends().assert_violation("misses the write");
+    }
+
+    fn snapshot(text: &str, number: u64) -> Notice<'static> {
+        let Ok(RegisterResponse::List(rows)) = listed(&[("k", text, number)]) else { unreachable!() };
+        Notice::RegistersChanged {
+            prefix: "k".into(),
+            result: Ok(RegisterSnapshot::new(rows, version(number))),
+        }
+    }
+
+    /// Returns a history in which node 1 has seen `a`, and node 0 has then written `b` and `c`.
+    fn watched_history() -> Fixture {
+        let mut history = history();
+        history.receives_command(1, &Command::WatchRegisters("k".into())).answers(1, Ok(Answer::Done));
+        history.notices(1, &snapshot("a", 1)).calls(0, put("b"), written(2)).calls(0, put("c"), written(3));
+        history
+    }
+
+    #[test]
+    fn watch_may_lag_but_not_go_back() {
+        let (second, third) = (snapshot("b", 2), snapshot("c", 3));
+        watched_history().notices(1, &second).notices(1, &third).ends().assert_passes();
+        watched_history().notices(1, &third).notices(1, &second).ends().assert_violation("misses the write");
+    }
+
+    #[test]
+    fn watch_without_a_change_or_an_error_is_detected() {
+        let promise = config().election.lease * 4 + Duration::from_millis(1);
+        let after = |item: &Notice<'_>| {
+            let mut history = watched_history();
+            history.without_timers().notices(1, item).after(promise).handles(1).ends();
+            history
+        };
+        after(&snapshot("b", 2)).assert_violation("misses the write");
+        after(&snapshot("c", 3)).assert_passes();
+        after(&Notice::RegistersChanged { prefix: "k".into(), result: Err(RegisterError::Unknown) })
+            .assert_passes();
     }
 
     #[test]

@@ -28,6 +28,10 @@ pub(super) struct Operation {
     pub(super) boot: u64,
     pub(super) request: RegisterRequest,
     pub(super) invoked: EventNumber,
+    /// The request follows those that have completed before this event. Only for a watch is it before `invoked`.
+    pub(super) as_of: EventNumber,
+    /// For a snapshot of a watch, the index of the previous one.
+    pub(super) follows: Option<usize>,
     pub(super) completion: Option<Completion>,
     /// The event after which the request can no longer take effect, or `EventNumber::MAX`.
     pub(super) settled: EventNumber,

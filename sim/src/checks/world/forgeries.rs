@@ -26,7 +26,7 @@ impl Forgeries {
         for kind in datagram.kinds() {
             self.has_vote |= kind == Kind::LeaseVote;
             self.has_grant |= kind == Kind::Lock;
-            self.has_register_message |= kind == Kind::RegisterBatch;
+            self.has_register_message |= matches!(kind, Kind::RegisterBatch | Kind::ChannelFrame);
             self.has_request_result |= matches!(kind, Kind::ChannelFrame | Kind::Response);
         }
     }

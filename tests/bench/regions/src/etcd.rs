@@ -111,7 +111,8 @@ impl loopback::Store for Client {
     }
 
     async fn watch(&mut self) -> Result<UnboundedReceiver<Instant>> {
-        let create = Bytes::from(field(1, &field(1, loopback::WATCHED_KEY.as_bytes())));
+        let (start, end) = (loopback::WATCHED_PREFIX, format!("{}~", loopback::WATCHED_PREFIX));
+        let create = Bytes::from(field(1, &[field(1, start.as_bytes()), field(2, end.as_bytes())].concat()));
         let requests = Request::new(tokio_stream::once(create).chain(tokio_stream::pending()));
         self.0.ready().await?;
         let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");

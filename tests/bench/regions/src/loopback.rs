@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use crate::{Result, etcd, leads};
 
-pub(crate) const WATCHED_KEY: &str = "watched";
+pub(crate) const WATCHED_PREFIX: &str = "watched";
 const PERIOD: Duration = Duration::from_secs(3);
 /// The keys of a write, the bytes of each value, and the number of writers.
 const RUNS: [(usize, usize, usize); 8] = [
@@ -24,10 +24,13 @@ const RUNS: [(usize, usize, usize); 8] = [
     (1, 64 << 10, 16),
 ];
 const WATCHED_CHANGES: usize = 60;
+/// The numbers of keys under the watched prefix, and how many of them one write adds.
+const WATCHED_KEYS: [usize; 2] = [0, 20_000];
+const BATCH_KEYS: usize = 100;
 
 pub(crate) trait Store: Clone + Send + 'static {
     fn write(&mut self, keys: &[String], value: &[u8]) -> impl Future<Output = Result<()>> + Send;
-    /// Returns the times at which changes of [`WATCHED_KEY`] arrive, after one for the start of the watch.
+    /// Returns the times at which changes under [`WATCHED_PREFIX`] arrive, after one for the start of the watch.
     async fn watch(&mut self) -> Result<UnboundedReceiver<Instant>>;
 }
 
@@ -41,7 +44,7 @@ impl Store for Bruit {
     }
 
     async fn watch(&mut self) -> Result<UnboundedReceiver<Instant>> {
-        let (mut watch, (sender, receiver)) = (self.registers().watch(WATCHED_KEY), unbounded_channel());
+        let (mut watch, (sender, receiver)) = (self.registers().watch(WATCHED_PREFIX), unbounded_channel());
         tokio::spawn(
             async move { while watch.next().await.is_some() && sender.send(Instant::now()).is_ok() {} },
         );
@@ -63,11 +66,16 @@ pub(crate) async fn compare(members: &[Bruit]) -> Result<()> {
         );
     }
 
-    let delays = (watch_delay(&bruit).await?, watch_delay(&etcd).await?);
     println!(
-        "\nFrom the start of a write to its watcher, median: bruit {:.1?}, etcd {:.1?}",
-        delays.0, delays.1
+        "\n| Watched keys | bruit: median time from the start of a write to its watcher | etcd |\n|--:|--:|--:|"
     );
+    for keys in WATCHED_KEYS {
+        println!(
+            "| {keys} | {:.2?} | {:.2?} |",
+            watch_delay(&bruit, keys).await?,
+            watch_delay(&etcd, keys).await?
+        );
+    }
     Ok(())
 }
 
@@ -91,8 +99,13 @@ async fn rate(store: &impl Store, (keys, bytes, writers): (usize, usize, usize))
     Ok(f64::from(count) / started.elapsed().as_secs_f64())
 }
 
-async fn watch_delay(followers: &[impl Store]) -> Result<Duration> {
+async fn watch_delay(followers: &[impl Store], keys: usize) -> Result<Duration> {
     let mut writer = followers[0].clone();
+    let keys: Vec<String> = (0..keys).map(|key| format!("{WATCHED_PREFIX}/{key}")).collect();
+    for batch in keys.chunks(BATCH_KEYS) {
+        writer.write(batch, &[1; 40]).await?;
+    }
+
     let mut arrivals = followers[1].clone().watch().await?;
     arrivals.recv().await;
 
@@ -100,7 +113,7 @@ async fn watch_delay(followers: &[impl Store]) -> Result<Duration> {
     for _ in 0..WATCHED_CHANGES {
         sleep(Duration::from_millis(50)).await;
         let started = Instant::now();
-        writer.write(&[WATCHED_KEY.to_owned()], b"changed").await?;
+        writer.write(&[WATCHED_PREFIX.to_owned()], b"changed").await?;
         delays.push(arrivals.recv().await.ok_or("the watch has ended")? - started);
     }
 

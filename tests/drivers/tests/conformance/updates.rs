@@ -208,6 +208,18 @@ fn updates_with_different_fences_share_no_write() {
 }
 
 #[test]
+fn updates_with_different_timeouts_share_their_writes() {
+    let voter = Voter::start();
+    let version = || voter.block_on(voter.registers.get("k")).expect("read").expect("a value").version.number;
+    let before = version();
+
+    let within = |index| voter.registers.within(TIMEOUT - Duration::from_millis(index as u64));
+    finish(voter.start_together::<50>(std::array::from_fn(|index| append(&within(index), b'a'))));
+    assert_eq!(voter.value().len(), 50);
+    assert!(version() - before < 25, "{} writes", version() - before);
+}
+
+#[test]
 fn an_update_ends_with_its_own_timeout_behind_a_stalled_one() {
     let options =
         Options { voters: Some((vec!["a", "absent"], Duration::from_secs(2))), ..Options::default() };

@@ -67,7 +67,12 @@ fn a_further_reader_of_a_prefix_starts_with_the_current_values() {
         registers.put(format!("c/{count}"), "").expect("written");
         assert_eq!(registers.watch("c/").next().expect("runs").expect("current").len(), count);
     }
-    assert_eq!(first.next().expect("runs").expect("current").len(), 9);
+    let snapshot = first.next().expect("runs").expect("current");
+    assert_eq!(
+        [snapshot.len(), snapshot.changed().count()],
+        [9, 9],
+        "this reader has skipped the earlier ones"
+    );
 
     registers.watch("c/").next().expect("runs").expect("current");
     assert_eq!(first.next_within(Duration::from_millis(50)), None);

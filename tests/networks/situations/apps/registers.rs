@@ -6,8 +6,10 @@ use std::collections::BTreeMap;
 use bruit_core::registers::{
     Dequeued, RegisterError, RegisterRequest, RegisterResponse, RequestId, RequestQueue,
 };
-use bruit_core::{Answer, Command, Expect, Time};
+use bruit_core::{Answer, Command, Expect, Time, Version};
+use serde_json::json;
 
+use super::large_prefix::LargePrefix;
 use super::{Context, Timer};
 use crate::situations::load::{Load, LoadKind, Usage};
 use crate::situations::situation::whole;
@@ -62,6 +64,10 @@ pub(super) struct RegisterCallers {
     period: f64,
     arrivals: usize,
     updates: Updates,
+    large_prefix: LargePrefix,
+    /// The latest write that the watch has shown, and the later ones of this member.
+    watched: Option<Version>,
+    unwatched: BTreeMap<Version, Operation>,
     default_timeout: Duration,
     queue: RequestQueue<(RegisterRequest, Attempt)>,
     queue_timer: Time,
@@ -71,11 +77,11 @@ pub(super) struct RegisterCallers {
 impl RegisterCallers {
     pub(super) fn start(load: &Load, cx: &mut Context<'_, '_>) -> Self {
         let rate = load.rate_per_member();
-        let has_tasks = matches!(load.usage, Usage::Writes | Usage::ReadBatches);
+        let has_tasks = !matches!(load.usage, Usage::Arrivals | Usage::Updates);
         let count = if has_tasks { (rate * load.period).ceil() } else { 1.0 };
         let period = count / rate;
 
-        let timers = if load.usage == Usage::Writes { whole(count) } else { 1 };
+        let timers = if load.usage == Usage::ReadBatches { 1 } else { whole(count) };
         for task in 0..timers {
             cx.set_first_turn(period, Timer::Register(RegisterTimer::Turn(task)));
         }
@@ -86,6 +92,9 @@ impl RegisterCallers {
             period,
             arrivals: 0,
             updates: Updates::default(),
+            large_prefix: LargePrefix::start(load, cx),
+            watched: None,
+            unwatched: BTreeMap::new(),
             default_timeout,
             queue: RequestQueue::new(default_timeout),
             queue_timer: Time::MAX,
@@ -97,6 +106,8 @@ impl RegisterCallers {
         match timer {
             RegisterTimer::Turn(task) => {
                 cx.set_next_turn(self.period, Timer::Register(RegisterTimer::Turn(task)));
+                self.large_prefix.on_turn(cx);
+
                 let is_batch = cx.load(KIND).usage == Usage::ReadBatches;
                 for task in if is_batch { 0..self.tasks.len() } else { task..task + 1 } {
                     self.on_turn(task, cx);
@@ -130,11 +141,11 @@ impl RegisterCallers {
         let load = cx.load(KIND);
         let key = |number| format!("{}/{number}", cx.member);
         let request = match load.usage {
-            Usage::Updates => RegisterRequest::get(UPDATED_KEY),
-            Usage::ReadBatches if self.tasks[operation.task].has_written => {
+            Usage::Updates | Usage::SingleAttempts => RegisterRequest::get(UPDATED_KEY),
+            Usage::ReadBatches | Usage::ReadsBesideLists if self.tasks[operation.task].has_written => {
                 RegisterRequest::get(key(operation.task))
             }
-            Usage::Writes | Usage::ReadBatches => {
+            Usage::Writes | Usage::ReadBatches | Usage::ReadsBesideLists | Usage::Watches => {
                 RegisterRequest::put(key(operation.task), vec![1; load.bytes])
             }
             Usage::Arrivals => {
@@ -192,25 +203,46 @@ impl RegisterCallers {
         result: Result<RegisterResponse, RegisterError>,
         cx: &mut Context<'_, '_>,
     ) {
+        if self.large_prefix.on_result(id, result.is_ok(), cx) {
+            return self.submit_queued(cx);
+        }
+
         let attempt = self.in_flight.remove(&id).expect("a request ends once");
+        let usage = cx.load(KIND).usage;
         match result {
-            Ok(response) if cx.load(KIND).usage == Usage::Updates => {
-                self.continue_updates(&response, attempt.operation, cx)
+            Ok(RegisterResponse::Value(register))
+                if matches!(usage, Usage::Updates | Usage::SingleAttempts) =>
+            {
+                let expect = register.map_or(Expect::Nothing, |register| Expect::Version(register.version));
+                let request = RegisterRequest::put(UPDATED_KEY, vec![1; cx.load(KIND).bytes]).expect(expect);
+                self.updates.written = self.updates.waiting.len();
+                self.enqueue(request, attempt.operation, cx);
             }
-            Ok(_) => self.on_success(attempt.operation, cx),
-            Err(RegisterError::Conflict { .. }) => {
-                let delay_max =
-                    (CONFLICT_DELAYS.0 * 2_f64.powi(self.updates.conflicts)).min(CONFLICT_DELAYS.1);
-                let delay = delay_max * cx.random.fraction();
-                self.updates.conflicts += 1;
-                cx.set_timer(delay, Timer::Register(RegisterTimer::Retry(attempt.operation)));
+            Ok(_) if usage == Usage::Updates => self.finish_updates(attempt.operation, cx),
+            Ok(RegisterResponse::Written(version))
+                if usage == Usage::Watches && Some(version) > self.watched =>
+            {
+                self.unwatched.insert(version, attempt.operation);
             }
+            Err(RegisterError::Conflict { .. }) if usage == Usage::Updates => {
+                self.repeat_updates(attempt.operation, cx)
+            }
+            Ok(_) | Err(RegisterError::Conflict { .. }) => self.on_success(attempt.operation, cx),
             Err(error) => {
                 cx.meter.note(error);
                 self.on_failure(&attempt, cx);
             }
         }
         self.submit_queued(cx);
+    }
+
+    /// Completes the writes that a snapshot with this latest version shows.
+    pub(super) fn on_snapshot(&mut self, latest: Option<Version>, cx: &mut Context<'_, '_>) {
+        self.watched = latest;
+        while let Some(shown) = self.unwatched.first_entry().filter(|write| Some(*write.key()) <= latest) {
+            let operation = shown.remove();
+            self.on_success(operation, cx);
+        }
     }
 
     fn on_success(&mut self, operation: Operation, cx: &mut Context<'_, '_>) {
@@ -231,20 +263,21 @@ impl RegisterCallers {
         }
     }
 
-    fn continue_updates(
-        &mut self,
-        response: &RegisterResponse,
-        operation: Operation,
-        cx: &mut Context<'_, '_>,
-    ) {
-        if let RegisterResponse::Value(register) = response {
-            let expect =
-                register.as_ref().map_or(Expect::Nothing, |register| Expect::Version(register.version));
-            let request = RegisterRequest::put(UPDATED_KEY, vec![1; cx.load(KIND).bytes]).expect(expect);
-            self.updates.written = self.updates.waiting.len();
-            return self.enqueue(request, operation, cx);
-        }
+    fn repeat_updates(&mut self, operation: Operation, cx: &mut Context<'_, '_>) {
+        let delay_max = (CONFLICT_DELAYS.0 * 2_f64.powi(self.updates.conflicts)).min(CONFLICT_DELAYS.1);
+        let delay = delay_max * cx.random.fraction();
+        self.updates.conflicts += 1;
+        cx.set_timer(delay, Timer::Register(RegisterTimer::Retry(operation)));
 
+        // The command is built from JSON, so that this program also compiles with a release that lacks it.
+        let retry =
+            json!({ "AnnounceRetry": { "key": UPDATED_KEY, "after": Duration::from_secs_f64(delay) } });
+        if let Ok(command) = serde_json::from_value(retry) {
+            cx.submit(command);
+        }
+    }
+
+    fn finish_updates(&mut self, operation: Operation, cx: &mut Context<'_, '_>) {
         self.updates.conflicts = 0;
         for since in self.updates.waiting.drain(..self.updates.written) {
             cx.meter.on_completed(cx.member, KIND, cx.now() - since);

@@ -17,7 +17,7 @@ use super::voters::{VOTERS, Voters};
 const STEPS_MAX: usize = 24;
 /// The number of byte values that select a command. Raising it changes the meaning of the stored fuzz inputs
 /// that have a higher byte in such a position.
-const COMMAND_CODE_COUNT: u8 = 59;
+const COMMAND_CODE_COUNT: u8 = 60;
 
 /// Runs the fuzz target `commands`. In a cluster with a leader, KV keys and held locks, the members receive
 /// commands of every kind, with empty, ordinary, maximal and oversized arguments.
@@ -127,6 +127,7 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
         56 => Command::WatchRegisters(arguments.text()),
         57 => Command::UnwatchRegisters(arguments.text()),
         58 => Command::FlushMap,
+        59 => Command::AnnounceRetry { key: arguments.text(), after: arguments.duration() },
         _ => return None,
     })
 }

@@ -119,7 +119,7 @@ fn run_phases(
     oracle.heal(sim, plan)?;
     // Wait for the load to end, because members cannot converge while writes continue.
     sim.run_for(plan.load_after_healing())?;
-    end_register_watches(sim, plan)?;
+    end_register_watches(sim, plan, config)?;
 
     let members =
         u32::try_from(sim.cluster().len() - sim.cluster().departed.len()).expect("the value is small");
@@ -170,15 +170,22 @@ fn send_final_broadcasts(sim: &mut Sim<Node>) -> Result<(), Violation> {
 
 /// Ends the plan's watches, whose polls would fail the check of silence. It asks every process, because a copy
 /// inherits the watches of its original.
-fn end_register_watches(sim: &mut Sim<Node>, plan: &Plan) -> Result<(), Violation> {
+fn end_register_watches(sim: &mut Sim<Node>, plan: &Plan, config: &Config) -> Result<(), Violation> {
+    let prefixes = plan.acts.iter().filter_map(|act| {
+        let Op::Every { ops, .. } = &act.op else { return None };
+        let [Op::Command { command: Command::WatchRegisters(prefix), .. }] = &ops[..] else { return None };
+        Some(prefix)
+    });
+
+    // By then, each watch must have reported the last write or an error (check CR1).
+    if prefixes.clone().next().is_some() {
+        sim.run_for((config.election.lease * 2 + config.registers.effective_timeout(config)) * 2)?;
+    }
+
     let running: Vec<Index> = sim.cluster().running().collect();
-    for act in &plan.acts {
-        if let Op::Every { ops, .. } = &act.op
-            && let [Op::Command { command: Command::WatchRegisters(prefix), .. }] = &ops[..]
-        {
-            for node in &running {
-                sim.command(*node, Command::UnwatchRegisters(prefix.clone()))?;
-            }
+    for prefix in prefixes {
+        for node in &running {
+            sim.command(*node, Command::UnwatchRegisters(prefix.clone()))?;
         }
     }
     Ok(())

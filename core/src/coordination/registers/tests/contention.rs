@@ -6,7 +6,7 @@ use super::Cluster;
 use crate::api::action::Notice;
 use crate::api::command::{Command, Expect};
 use crate::base::sorted::SortedMap;
-use crate::coordination::registers::{RegisterRequest, RegisterResponse};
+use crate::coordination::registers::{RegisterError, RegisterRequest, RegisterResponse};
 
 // Rule I15.
 #[test]
@@ -37,4 +37,28 @@ fn distant_members_win_compare_and_sets_beside_the_leader() {
         }
     }
     assert!(wins.values().all(|wins| *wins >= 4), "{wins:?}");
+}
+
+/// Returns how long a winner waits after member 4 has lost once, and has then announced this pause, if any.
+fn wait_of_winner(pause: Option<Duration>) -> Duration {
+    let mut cluster = Cluster::new();
+    let (old, current) = (cluster.put("old"), cluster.put("current"));
+    let swap = |version| RegisterRequest::put("key", "next").expect(Expect::Version(version));
+    core::assert_matches!(cluster.request(swap(old)), Err(RegisterError::Conflict { .. }));
+    if let Some(after) = pause {
+        cluster.lan.command(4, Command::AnnounceRetry { key: "key".into(), after });
+    }
+    cluster.lan.run(10);
+
+    let started = cluster.lan.now;
+    cluster.execute(3, Command::Register(swap(current))).expect("written");
+    cluster.lan.now.since(started)
+}
+
+// Rule I15.
+#[test]
+fn winner_waits_only_for_an_announced_retry_and_only_that_long() {
+    assert_eq!(wait_of_winner(None), Duration::from_millis(100));
+    let wait = wait_of_winner(Some(Duration::from_millis(400)));
+    assert!((400..=600).contains(&wait.as_millis()), "{wait:?}");
 }

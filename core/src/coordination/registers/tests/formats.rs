@@ -11,8 +11,8 @@ use crate::base::time::Time;
 use crate::coordination::registers::codec::Codec;
 use crate::coordination::registers::disk::LogHeader;
 use crate::coordination::registers::message::{
-    Accept, Ack, Announcement, Ballot, Blob, Change, Digest, Entry, GAPS_MAX, Gap, Message, Outcome, Process,
-    ReplicaSet, Reply, Stamp, Status, Transfer,
+    Accept, Ack, Ballot, Blob, Change, Entry, GAPS_MAX, Gap, Message, Outcome, Process, ReplicaSet, Reply,
+    SPAN_BYTES, Span, Stamp, Status, Transfer, Wait,
 };
 use crate::coordination::registers::replica::Replica;
 use crate::coordination::registers::rounds::Rounds;
@@ -58,6 +58,7 @@ fn messages(
             table_id,
         })
     };
+    let span = Span { after: Some(stamp(1)), stamp: stamp(2), count: 100_000 };
     let reply = |reply| Message::Reply { boot: 1, reply };
     let status =
         Status { process: PROCESS, promised: BALLOT, stamp: stamp(2), has_disk: true, ..Status::default() };
@@ -65,7 +66,7 @@ fn messages(
     vec![
         Message::Request { boot: 1, seq: 3, floor: 2, term: BALLOT, request, time_left: 8 },
         Message::Poll { boot: 1, number: 2, term: BALLOT, seqs: vec![3] },
-        reply(Reply::Done { seq: 3, outcome: Outcome::Listed(blob()), had_room: trailing.map(|()| true) }),
+        reply(Reply::Done { seq: 3, outcome: Outcome::Listed(blob()), wait: trailing.map(|()| Wait::None) }),
         reply(Reply::NotExecuted { seq: 3, term: BALLOT }),
         reply(Reply::Missing { seq: 3, poll: 2 }),
         reply(Reply::State { term: BALLOT, state: RegisterState::WaitingFor(vec![NodeId(2); replicas]) }),
@@ -89,27 +90,48 @@ fn messages(
             request: RegisterRequest::list_first(&prefix, 6),
             time_left: 8,
         },
-        Message::LargeRequest(Announcement {
-            boot: 1,
-            seq: 3,
-            floor: 2,
-            term: BALLOT,
-            time_left: 8,
-            handle: 4,
-            len: 3_000,
-        }),
+        Message::OfferedRequest { boot: 1, seq: 3, floor: 2, term: BALLOT },
         reply(Reply::Done {
             seq: 3,
-            outcome: Outcome::LargeValue(blob()),
-            had_room: trailing.map(|()| true),
+            outcome: Outcome::OfferedValue(blob()),
+            wait: trailing.map(|()| Wait::None),
         }),
         reply(Reply::Done {
             seq: 3,
             outcome: Outcome::ConflictAt { index: 1, version: None },
-            had_room: trailing.map(|()| true),
+            wait: trailing.map(|()| Wait::None),
         }),
-        Message::Watch { prefix: prefix.clone(), digest: Digest::default() },
-        Message::Watched { prefix, has_changed: true },
+        Message::Entries {
+            first: 1,
+            accept: Accept { ticket: 3, head: stamp(2), previous: stamp(1), entries: vec![vec![]], table_id },
+        },
+        Message::WatchRead {
+            boot: 1,
+            seq: 3,
+            floor: 2,
+            term: BALLOT,
+            prefix: prefix.clone(),
+            since: Some(stamp(1)),
+            time_left: 8,
+        },
+        Message::AwaitChanges { prefix: prefix.clone(), since: stamp(1) },
+        Message::Changed {
+            prefix: prefix.clone(),
+            span,
+            rows: vec![7; value_len.saturating_sub(SPAN_BYTES)],
+        },
+        Message::Behind { prefix: prefix.clone() },
+        Message::Retrying { key: prefix, pause_millis: 9 },
+        reply(Reply::InTransit { seq: 3 }),
+        reply(Reply::Done { seq: 3, outcome: Outcome::Deferred, wait: trailing.map(|()| Wait::None) }),
+        reply(Reply::Done {
+            seq: 3,
+            outcome: Outcome::Changes {
+                span,
+                rows: Blob::Inline(vec![7; (key_len + value_len).saturating_sub(SPAN_BYTES)]),
+            },
+            wait: trailing.map(|()| Wait::None),
+        }),
     ]
 }
 
@@ -159,9 +181,13 @@ fn trailing_fields_only_extend_their_messages() {
             | Message::Poll { .. }
             | Message::Reply { .. }
             | Message::Prepare { .. }
-            | Message::LargeRequest(_)
-            | Message::Watch { .. }
-            | Message::Watched { .. }
+            | Message::OfferedRequest { .. }
+            | Message::Entries { .. }
+            | Message::WatchRead { .. }
+            | Message::AwaitChanges { .. }
+            | Message::Changed { .. }
+            | Message::Behind { .. }
+            | Message::Retrying { .. }
             | Message::Transfer(_) => &[],
         };
 

@@ -18,9 +18,9 @@ use crate::coordination::registers::env::{Limits, Output};
 use crate::coordination::registers::message::{
     Accept, Ballot, Change, Entry, Gap, Message, Outcome, Reply, Stamp, Transfer,
 };
-use crate::coordination::registers::replica::Replica;
+use crate::coordination::registers::replica::{Predecessors, Replica};
 use crate::coordination::registers::sessions::{ClientId, QueuedRequest, Sessions};
-use crate::coordination::registers::transfer::Uploads;
+use crate::coordination::registers::uploads::Uploads;
 use crate::coordination::registers::{
     RegisterError, RegisterRequest, RegisterResponse, RegisterState, RequestId,
 };
@@ -265,6 +265,7 @@ fn replica_downloads_only_the_gaps_of_a_round() {
             replica.on_accept(
                 NodeId(2),
                 Accept { ticket: 1, head: stamp(20), previous, entries, table_id: 0 },
+                Predecessors::InDatagrams,
                 env,
             );
         }

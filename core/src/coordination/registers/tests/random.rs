@@ -14,14 +14,15 @@ use crate::api::command::Expect;
 use crate::api::config::RegistersConfig;
 use crate::api::generation::Generation;
 use crate::api::write::Write;
-use crate::base::id::{NodeId, Slot};
+use crate::base::id::{NodeId, Slot, Version};
 use crate::base::limits::REGISTER_REQUESTS_MAX;
 use crate::base::rng::{Rng, Stream};
 use crate::base::sorted::{SortedMap, SortedSet};
 use crate::base::time::Time;
 use crate::coordination::registers::codec::Codec as _;
 use crate::coordination::registers::env::{Directory, Env, Limits, Output};
-use crate::coordination::registers::message::{Ballot, Message, ReplicaSet};
+use crate::coordination::registers::message::{Ballot, Message, Reader, ReplicaSet};
+use crate::coordination::registers::pending::Timeout;
 use crate::coordination::registers::prior_use::PriorUse;
 use crate::coordination::registers::protocol::Protocol;
 use crate::coordination::registers::replica::Replica;
@@ -34,6 +35,8 @@ const GENERATION: Generation = Generation::from_random(0);
 const KEYS: usize = 6;
 /// The prefix of the keys that are only written together, each with the same value.
 const GROUP: &str = "group/";
+/// The type and the origin that precede a message in the channel.
+const LONG_HEAD_BYTES: usize = 9;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(800);
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(25);
 /// After a loss, each window of results may take this many response timeouts.
@@ -116,6 +119,8 @@ struct World {
     damaged: Option<NodeId>,
     /// The replica sets that the leader with the highest ballot has committed.
     committed_sets: (Ballot, Vec<ReplicaSet>),
+    /// The highest version of [`GROUP`] that a watch had shown by each event.
+    watched: SortedMap<u64, Option<Version>>,
 }
 
 impl World {
@@ -142,6 +147,7 @@ impl World {
             damaged: None,
             slow_disk: None,
             committed_sets: Default::default(),
+            watched: SortedMap::new(),
             rng,
         };
 
@@ -230,10 +236,14 @@ impl World {
 
     fn perform(&mut self, from: NodeId, out: Output) {
         let boot = self.current_view.boots[&from];
-        for (to, message, _) in out.messages.into_iter().chain(out.bulk) {
+        let short = out.messages.into_iter().chain(out.bulk).map(|(to, message, _)| (to, message.encode()));
+
+        // The channel repairs and orders its messages, but no safety rule relies on that.
+        let long = out.long.into_iter().map(|long| (long.to, long.bytes[LONG_HEAD_BYTES..].to_vec()));
+        for (to, bytes) in short.chain(long) {
             for _ in 0..=usize::from(self.is_faulty()) {
                 if !self.is_faulty() && self.host(from).is_partitioned == self.host(to).is_partitioned {
-                    self.schedule_with_delay(5, 2_000, to, Event::Message { from, bytes: message.encode() });
+                    self.schedule_with_delay(5, 2_000, to, Event::Message { from, bytes: bytes.clone() });
                 }
             }
         }
@@ -253,24 +263,40 @@ impl World {
         }
 
         for notice in out.notices {
-            if let Notice::RegistersChanged { result: Ok(rows), .. } = &notice {
-                assert_whole(rows);
-                let version =
-                    |rows: &[(String, Register)]| rows.first().map(|(_, register)| register.version);
-                let earlier = self.host(from).snapshot.replace(rows.clone());
-                assert!(earlier.and_then(|rows| version(&rows)) <= version(rows), "a watch goes back");
+            if let Notice::RegistersChanged { result: Ok(snapshot), .. } = notice {
+                self.on_snapshot(from, snapshot.to_map().into_iter().collect());
+            } else if let Notice::Register { id, result } = notice {
+                self.on_result((boot, id.0), result);
             }
-
-            let Notice::Register { id, result } = notice else { continue };
-            if let Ok(RegisterResponse::List(rows)) = &result {
-                assert_whole(rows);
-            }
-            let call = self.calls.get_mut(&(boot, id.0)).expect("the request was submitted");
-            assert_eq!(call.end, u64::MAX, "a request has only one result");
-            self.event_count += 1;
-            call.end = self.event_count;
-            call.result = result;
         }
+    }
+
+    fn on_snapshot(&mut self, watcher: NodeId, rows: Vec<(String, Register)>) {
+        assert_whole(&rows);
+        let version = version_of(&rows);
+        let earlier = self.host(watcher).snapshot.replace(rows);
+        assert!(earlier.and_then(|rows| version_of(&rows)) <= version, "a watch goes back");
+
+        self.event_count += 1;
+        self.watched.insert(self.event_count, version.max(self.watched_before(u64::MAX)));
+    }
+
+    fn watched_before(&self, event: u64) -> Option<Version> {
+        *self.watched.range(..event).next_back()?.1
+    }
+
+    fn on_result(&mut self, id: (u64, u64), result: Result<RegisterResponse, RegisterError>) {
+        if let Ok(RegisterResponse::List(rows)) = &result {
+            assert_whole(rows);
+            let watched = self.watched_before(self.calls[&id].start);
+            assert!(watched <= version_of(rows), "a watch has shown an uncommitted write");
+        }
+
+        let call = self.calls.get_mut(&id).expect("the request was submitted");
+        assert_eq!(call.end, u64::MAX, "a request has only one result");
+        self.event_count += 1;
+        call.end = self.event_count;
+        call.result = result;
     }
 
     fn run(&mut self, millis: u64) {
@@ -303,9 +329,10 @@ impl World {
     }
 
     fn submit_shortened(&mut self, id: NodeId, request: RegisterRequest, shortened_by: Duration) {
-        let deadline = self.now + REQUEST_TIMEOUT;
+        let within = (!shortened_by.is_zero()).then(|| REQUEST_TIMEOUT.saturating_sub(shortened_by));
+        let timeout = Timeout::new(self.now, REQUEST_TIMEOUT, within);
         let Some(protocol) = &mut self.host(id).protocol else { return };
-        let seq = protocol.client.submit(request.clone(), deadline, shortened_by);
+        let seq = protocol.client.submit(request.clone(), Reader::Application, timeout);
 
         self.event_count += 1;
         let boot = self.current_view.boots[&id];
@@ -382,7 +409,7 @@ impl World {
                 self.host(id).snapshot.as_ref().is_some_and(|rows| rows[0].1.value == b"last"),
                 "{id} is behind"
             );
-            self.step(id, &mut |protocol, _| protocol.watches.end(GROUP));
+            self.step(id, &mut |protocol, _| protocol.watches.end(GROUP, &mut protocol.client));
         }
     }
 
@@ -511,6 +538,10 @@ impl World {
     }
 }
 
+fn version_of(rows: &[(String, Register)]) -> Option<Version> {
+    rows.first().map(|(_, register)| register.version)
+}
+
 /// Asserts that a list of [`GROUP`] shows one whole write, or none (rule I17).
 fn assert_whole(rows: &[(String, Register)]) {
     assert!(
@@ -556,6 +587,14 @@ fn run_seed(seed: u64) -> usize {
         world.submit_random_request();
         if seed % 4 >= 2 && world.rng.below(4) == 0 {
             world.submit_group_request();
+        }
+
+        // Requests that arrive during a round make the rounds overlap.
+        if world.limits.overlap_bytes == 0 && world.rng.below(4) == 0 {
+            for _ in 0..3 {
+                world.run(4);
+                world.submit_random_request();
+            }
         }
         world.run(20);
     }

@@ -12,9 +12,11 @@ use crate::base::time::Time;
 use crate::coordination::registers::client::Client;
 use crate::coordination::registers::env::{Directory, Env, Limits, Output, RetryTimer};
 use crate::coordination::registers::handover::FailedTransfers;
+use crate::coordination::registers::message::Reader;
 use crate::coordination::registers::message::{
     Ack, Ballot, Blob, Message, Process, Reply, Stamp, Status, Transfer,
 };
+use crate::coordination::registers::pending::Timeout;
 use crate::coordination::registers::prior_use::PriorUse;
 use crate::coordination::registers::rounds::Rounds;
 use crate::coordination::registers::transfer::Download;
@@ -97,7 +99,11 @@ fn serving() -> Reply {
 /// Returns a client that has sent a request at time zero, and has polled for its result a second later.
 fn polling_client() -> Client {
     let mut client = Client::default();
-    client.submit(RegisterRequest::get("key"), Time::ZERO + REQUEST_TIMEOUT, Duration::ZERO);
+    client.submit(
+        RegisterRequest::get("key"),
+        Reader::Application,
+        Timeout::new(Time::ZERO, REQUEST_TIMEOUT, None),
+    );
     step(0, |env| {
         client.reset_if_leader_changed(env);
         client.on_reply(LEADER, serving(), env);

@@ -32,6 +32,8 @@ pub(in crate::data::broadcast) struct Transmission {
 pub(crate) struct TransferPath {
     /// The congestion window, in bytes.
     pub(crate) window: usize,
+    /// The number of queued datagrams of transfers.
+    pub(crate) queued: usize,
     /// Whether transfers are queued, and the member still reports their arrival.
     pub(crate) is_sending: bool,
     /// Whether the member has recently reported an arrival, so that the direct link works in both directions.
@@ -39,7 +41,8 @@ pub(crate) struct TransferPath {
 }
 
 impl TransferPath {
-    pub(crate) const UNUSED: Self = Self { window: INITIAL_WINDOW_BYTES, is_sending: false, delivers: false };
+    pub(crate) const UNUSED: Self =
+        Self { window: INITIAL_WINDOW_BYTES, queued: 0, is_sending: false, delivers: false };
 }
 
 /// The register messages of one datagram of a transfer.

@@ -1,6 +1,7 @@
 //! One connection to the control socket, served by its own thread. Every request on it gets a response.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufWriter, Write as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
@@ -13,6 +14,8 @@ use rustix::io::{Errno, retry_on_intr};
 use rustix::net::{RecvFlags, SendFlags, recv, send};
 
 use super::capacity::{Capacity, SUBSCRIPTIONS_MAX};
+use serde::Serialize;
+
 use crate::base::paths::ignore_disconnect;
 use crate::protocol::refusal::{Code, Refusal};
 use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Reply, Response};
@@ -122,7 +125,7 @@ impl<'a> Caller<'a> {
         let _ = self.send(&Response::Refused(Refusal::new(Code::Overloaded, text)));
     }
 
-    pub(super) fn send(&self, response: &Response) -> io::Result<()> {
+    pub(super) fn send(&self, response: &impl Serialize) -> io::Result<()> {
         let mut writer = BufWriter::with_capacity(WRITE_BYTES, &self.stream);
         let written = serde_json::to_writer(&mut writer, response).map_err(io::Error::from);
         let flushed = written.and_then(|()| writer.write_all(b"\n")).and_then(|()| writer.flush());
@@ -135,6 +138,11 @@ impl<'a> Caller<'a> {
     /// Sends an intermediate reply to the current request.
     pub(crate) fn reply(&self, reply: Reply) -> io::Result<()> {
         self.send(&Response::Ok(reply))
+    }
+
+    /// Sends an intermediate reply that is encoded like a [`Reply`].
+    pub(crate) fn reply_with(&self, reply: &impl Serialize) -> io::Result<()> {
+        self.send(&BTreeMap::from([("ok", reply)]))
     }
 
     /// Sends a line for the user, before the result of an administrative request.

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use const_oid::db::DB;
 use der::asn1::{AnyRef, GeneralizedTime, ObjectIdentifier, UtcTime};
-use der::{DateTime, Decode, Encode, Reader, SliceReader, Tagged};
+use der::{DateTime, Decode, Encode, Reader, SliceReader, Tag, Tagged};
 use rustls::pki_types::CertificateDer;
 
 use crate::base::text::{harmless, shortened};
@@ -105,7 +105,9 @@ fn elements(parent: AnyRef<'_>) -> Option<Vec<AnyRef<'_>>> {
 fn time(encoded: AnyRef<'_>) -> Option<DateTime> {
     let short = encoded.decode_as().map(|time: UtcTime| time.to_date_time());
     let any = short.or_else(|_| encoded.decode_as().map(|time: GeneralizedTime| time.to_date_time()));
-    any.or_else(|_| DateTime::new(1970, 1, 1, 0, 0, 0)).ok()
+    let years = if encoded.tag() == Tag::UtcTime { "50".."70" } else { "0000".."1970" };
+    let year = str::from_utf8(encoded.value().get(..years.end.len())?).ok()?;
+    any.ok().or_else(|| DateTime::new(1970, 1, 1, 0, 0, 0).ok().filter(|_| years.contains(&year)))
 }
 
 /// Formats a name such as `O=shop, CN=root`.
@@ -126,6 +128,16 @@ fn distinguished_name(name: AnyRef<'_>) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_time_before_1970_counts_as_its_start() {
+        let year = |tag, text: &str| time(AnyRef::new(tag, text.as_bytes()).ok()?).map(|time| time.year());
+        assert_eq!(year(Tag::UtcTime, "500101000000Z"), Some(1970));
+        assert_eq!(year(Tag::GeneralizedTime, "19000101000000Z"), Some(1970));
+        assert_eq!(year(Tag::UtcTime, "300101000000Z"), Some(2030));
+        assert_eq!(year(Tag::UtcTime, "301301000000Z"), None);
+        assert_eq!(year(Tag::GeneralizedTime, "20601301000000Z"), None);
+    }
 
     #[test]
     fn name_lists_its_attributes_in_order() {

@@ -23,7 +23,8 @@ macro_rules! register_methods {
             Self::new(self.client.fenced(fence))
         }
 
-        /// Returns a handle whose requests each end within `timeout`. It cannot extend `registers.timeout`.
+        /// Returns a handle whose calls each end within `timeout`, even an [update](Self::update) with several
+        /// requests. It cannot extend `registers.timeout`.
         ///
         /// Use it instead of abandoning a call, so that the leader does not work for callers that have given up. A
         /// write that cannot be sent in time is withdrawn, and fails as `Unavailable`: it was not applied. Under
@@ -123,7 +124,8 @@ macro_rules! register_methods {
         /// States can be skipped. **An error means that the last snapshot may be stale.** The watch continues, and yields
         /// the next snapshot even if nothing has changed.
         ///
-        /// Each change transfers all registers with the prefix. A member can watch 64 prefixes.
+        /// Only the changes are transferred, and [`changed`](crate::data::RegisterSnapshot::changed) names those since
+        /// this watch's previous snapshot. A member can watch 64 prefixes.
         #[must_use]
         pub fn watch(&self, prefix: impl Into<String>) -> RegisterWatch {
             RegisterWatch::new(self.client.watch(prefix.into()))
@@ -216,9 +218,9 @@ macro_rules! register_methods {
 
         /// Atomically replaces the value of a register with `change(current)`, and returns the new value.
         ///
-        /// One member's concurrent updates of a key take turns. Those with equal fences and timeouts apply their
-        /// changes one after the other, and share one read and one write. An update waits for its turn for at most
-        /// the timeout of a request.
+        /// One member's concurrent updates of a key take turns. Those with equal fences apply their changes one after
+        /// the other, and share one read and one write. An update waits for its turn for at most `registers.timeout`.
+        /// With [`within`](Self::within), it ends at its own deadline, and the others continue.
         ///
         /// If another write intervenes, the update starts again after a random delay. `change` can therefore
         /// run several times, also on a value that is never stored, and should have no side effects. The update

@@ -81,11 +81,11 @@ impl Builder {
         }
         self.act(WARM_UP, Op::Every { period: (until - WARM_UP) / REQUESTS_PER_STREAM, until, ops });
 
-        // A restarted member watches again. The trial ends all watches with the load.
-        for prefix in ["r", "r1"] {
+        // A restarted member watches again. A command renews the snapshot, so one watch gets it rarely.
+        for (prefix, leases) in [("r", 3), ("r1", 3), ("r2", 11)] {
             let node = self.node();
             let watch = Op::Command { node, command: Command::WatchRegisters(prefix.to_owned()) };
-            self.act(WARM_UP, Op::Every { period: self.lease() * 3, until, ops: vec![watch] });
+            self.act(WARM_UP, Op::Every { period: self.lease() * leases, until, ops: vec![watch] });
         }
     }
 
