@@ -41,11 +41,12 @@ pub fn registers(bytes: &[u8]) {
     voters.run(Duration::from_secs(1));
 }
 
-/// Submits so many long writes that the leader enlarges its rounds, or refuses some.
+/// Submits so many long writes that the leader enlarges and overlaps its rounds, or refuses some.
 fn flood(voters: &mut Voters, choices: &mut Choices<'_>) {
     let within = Duration::from_millis(1 << (choices.byte() % 12));
     for number in 0..usize::from(choices.byte() % 80) {
-        let request = RegisterRequest::put(format!("f{number}"), vec![1; 950]);
+        let bytes = if number % 8 == 7 { 6_000 } else { 950 };
+        let request = RegisterRequest::put(format!("f{number}"), vec![1; bytes]);
         voters.command(number % usize::from(VOTERS), Command::RegisterWithin { request, within });
     }
 }
