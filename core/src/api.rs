@@ -28,5 +28,6 @@ pub(crate) mod shard_set;
 pub mod state_file;
 pub(crate) mod stats;
 pub(crate) mod status;
+pub(crate) mod value;
 pub(crate) mod voters;
 pub(crate) mod write;

@@ -45,6 +45,8 @@ pub enum AdminOp {
     /// If only the registers fail, the message says that the roster is forced. It
     /// is safe to repeat the operation.
     RecoverMajority(Vec<NodeId>),
+    /// Returns [`AdminResponse::RegisterUsage`].
+    RegisterUsage,
 }
 
 /// A request for [`Command::Administer`](crate::Command::Administer).
@@ -105,6 +107,20 @@ pub enum AdminResponse {
         /// stop.
         warnings: Vec<String>,
     },
+    /// How full the registers are.
+    RegisterUsage(RegisterUsage),
+}
+
+/// The size of one member's copy of the registers. The leader's figures are those that apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RegisterUsage {
+    /// The number of registers.
+    pub keys: usize,
+    /// Their size. The records of schedules can raise it above the quota.
+    pub bytes: usize,
+    /// The member's `registers.quota_bytes`.
+    pub quota_bytes: usize,
 }
 
 /// What one member knows about the registers. Only the leader knows the copies of other members.

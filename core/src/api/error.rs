@@ -442,10 +442,12 @@ pub enum Rejected {
     VoterAlive(NodeId),
     /// An application's datagram was dropped, because the acks of this node's probes are late.
     LinkCongested,
-    /// A write of several registers is empty, has a TTL, or has a condition that belongs to no key.
+    /// A write of several registers changes nothing, has a TTL, or has a condition or a value that it cannot use.
     InvalidRegisterWrite,
     /// A [transient](crate::Write::transient) value was written to the KV store.
     TransientValue,
+    /// A check or a delete of a prefix was written to the KV store or a member map.
+    OnlyForRegisters,
 }
 
 /// The part of a command that caused a [`Rejected`] error.
@@ -691,9 +693,10 @@ impl Rejected {
             Self::UnissuedToken(token) => write!(f, "invalid fencing token: no leader has issued {token}"),
             Self::InvalidRegisterWrite => write!(
                 f,
-                "invalid write: it must change at least one register, registers do not expire, and each condition \
-                 belongs to a key"
+                "invalid write: it must change at least one register, registers do not expire, each condition \
+                 belongs to a key, and a check has a condition but no value"
             ),
+            Self::OnlyForRegisters => write!(f, "only the registers take checks, and deletes of a prefix"),
             Self::TransientValue => {
                 write!(f, "the KV store has no transient values; write this one to the member map")
             }
@@ -746,7 +749,7 @@ debug_with_message! {
     LockTtl NotNew ShardsOpen NoShards ReservedName
     UnissuedToken RecoveryNeedsLeader RecoveryNotNeeded NothingToRecover RecoveryAmbiguous AwaitingVoters
     ShardsClosed CannotForward MissingLayer CannotVote VoterAlive LinkCongested InvalidRegisterWrite
-    TransientValue
+    TransientValue OnlyForRegisters
 }
 
 impl core::error::Error for Rejected {}

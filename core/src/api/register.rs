@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::error::{Field, Rejected};
 use crate::api::expect::Expect;
-use crate::api::write::Write;
+pub use crate::api::value::Register;
+use crate::api::write::{Write, WriteKind};
 use crate::base::id::{NodeId, Version, hash64};
 use crate::base::key::ENTRY_BYTES;
 use crate::base::limits::{KEY_BYTES_MAX, REGISTER_BYTES_MAX, REPLICAS_MAX, SHORT_REGISTER_BYTES};
@@ -16,21 +17,13 @@ use crate::base::text::join_names;
 
 /// The most bytes that a message needs for one of several writes, besides its key and its value.
 const ENCODED_WRITE_BYTES: usize = 7;
+/// The further bytes of one that is no change of a single key.
+const ENCODED_KIND_BYTES: usize = 6;
 
 /// Identifies a request in its [`Notice::Register`](crate::Notice::Register). It is unique within a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RequestId(pub u64);
-
-/// The value of a register, with its version.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Register {
-    /// The value.
-    pub value: Vec<u8>,
-    /// The version. It increases with each write, and is not reused after a delete.
-    pub version: Version,
-}
 
 /// A fencing token, with the lock that it belongs to.
 ///
@@ -80,6 +73,13 @@ pub enum RegisterOp {
     Write(Vec<Write>),
     /// Reads like [`List`](Self::List), but at most this many registers.
     ListFirst(u32),
+    /// Reads like [`ListFirst`](Self::ListFirst), from the first key that follows this one.
+    ListAfter {
+        /// The last key of the previous page.
+        after: String,
+        /// The most registers to read.
+        count: u32,
+    },
 }
 
 /// A request for [`Command::Register`](crate::Command::Register).
@@ -131,11 +131,26 @@ impl RegisterRequest {
         Self::new(prefix.into(), RegisterOp::ListFirst(count.try_into().unwrap_or(u32::MAX)))
     }
 
+    /// Creates a [list](Self::list) of the next `count` registers after a key, which is usually the last one of the
+    /// previous page. Each page is atomic, but writes can fall between two.
+    #[doc(alias("page", "paginate"))]
+    #[must_use]
+    pub fn list_after(prefix: impl Into<String>, after: impl Into<String>, count: usize) -> Self {
+        let count = count.try_into().unwrap_or(u32::MAX);
+        Self::new(prefix.into(), RegisterOp::ListAfter { after: after.into(), count })
+    }
+
+    /// Creates an atomic delete of all registers with a prefix, which returns [`RegisterResponse::Written`].
+    #[must_use]
+    pub fn delete_prefix(prefix: impl Into<String>) -> Self {
+        Self::write([Write::delete_prefix(prefix)])
+    }
+
     /// Creates an atomic write of several registers, which returns [`RegisterResponse::Written`].
     ///
     /// Either all conditions hold and all changes happen, with one version, or nothing changes. The conditions
     /// see the earlier state, and the last write to a key wins. After a conflict,
-    /// [`View::failed_key`](crate::registers::View::failed_key) returns the lowest key whose condition has failed.
+    /// [`View::failed_key`](crate::registers::View::failed_key) returns the lowest key whose condition has failed, or a prefix.
     #[doc(alias("transaction", "txn"))]
     #[must_use]
     pub fn write(writes: impl IntoIterator<Item = Write>) -> Self {
@@ -188,18 +203,58 @@ impl RegisterRequest {
     /// Returns whether the request reads the registers with a prefix.
     #[must_use]
     pub const fn is_list(&self) -> bool {
-        matches!(self.op, RegisterOp::List | RegisterOp::ListFirst(_))
+        matches!(self.op, RegisterOp::List | RegisterOp::ListFirst(_) | RegisterOp::ListAfter { .. })
     }
 
-    /// Returns each key that the request writes, with its new value and its condition.
+    /// Returns the key after which a list starts, if any, and the most registers that it returns.
+    #[must_use]
+    pub fn page(&self) -> (Option<&str>, usize) {
+        match &self.op {
+            RegisterOp::ListFirst(count) => (None, *count as usize),
+            RegisterOp::ListAfter { after, count } => (Some(after), *count as usize),
+            RegisterOp::Get
+            | RegisterOp::Put(_)
+            | RegisterOp::Delete
+            | RegisterOp::List
+            | RegisterOp::Write(_) => (None, usize::MAX),
+        }
+    }
+
+    /// Returns the parts of an [atomic write](Self::write), or nothing for another request.
+    #[must_use]
+    pub fn writes(&self) -> &[Write] {
+        if let RegisterOp::Write(writes) = &self.op { writes } else { &[] }
+    }
+
+    /// Returns the prefixes that the request deletes.
+    pub fn deleted_prefixes(&self) -> impl Iterator<Item = &str> + Clone {
+        self.writes()
+            .iter()
+            .filter(|write| write.kind == WriteKind::DeletePrefix)
+            .map(|write| write.key.as_str())
+    }
+
+    /// Returns each key or prefix that a write changes or checks, with its kind and its condition.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = (&str, WriteKind, Expect)> {
+        let is_single = matches!(self.op, RegisterOp::Put(_) | RegisterOp::Delete);
+        let several = self.writes().iter().map(|write| (write.key.as_str(), write.kind, write.expect));
+        is_single.then_some((self.key.as_str(), WriteKind::Change, self.expect)).into_iter().chain(several)
+    }
+
+    /// Returns whether 0.2.0 lacks this kind of request.
+    pub(crate) fn needs_current_release(&self) -> bool {
+        self.page().0.is_some() || self.writes().iter().any(|write| write.kind != WriteKind::Change)
+    }
+
+    /// Returns each single key that the request sets or deletes, with its new value and its condition.
     pub fn changes(&self) -> impl Iterator<Item = (&str, Option<&[u8]>, Expect)> + Clone {
-        let (single, several) = match &self.op {
-            RegisterOp::Put(value) => (Some(Some(value.as_slice())), &[][..]),
-            RegisterOp::Delete => (Some(None), &[][..]),
-            RegisterOp::Write(writes) => (None, writes.as_slice()),
-            RegisterOp::Get | RegisterOp::List | RegisterOp::ListFirst(_) => (None, &[][..]),
+        let single = if let RegisterOp::Put(value) = &self.op {
+            Some(Some(value.as_slice()))
+        } else {
+            (self.op == RegisterOp::Delete).then_some(None)
         };
-        let several = several.iter().map(|write| (write.key.as_str(), write.value.as_deref(), write.expect));
+        let several = self.writes().iter().filter(|write| write.kind == WriteKind::Change);
+        let several = several.map(|write| (write.key.as_str(), write.value.as_deref(), write.expect));
         single.map(|value| (self.key.as_str(), value, self.expect)).into_iter().chain(several)
     }
 
@@ -207,13 +262,19 @@ impl RegisterRequest {
     pub(crate) fn payload_bytes(&self) -> usize {
         let encoded_bytes = |write: &Write| {
             let condition = if matches!(write.expect, Expect::Version(_)) { size_of::<Version>() } else { 0 };
-            write.key.len() + write.value.as_ref().map_or(0, Vec::len) + condition + ENCODED_WRITE_BYTES
+            let kind = if write.kind == WriteKind::Change { 0 } else { ENCODED_KIND_BYTES };
+            write.key.len()
+                + write.value.as_ref().map_or(0, Vec::len)
+                + condition
+                + kind
+                + ENCODED_WRITE_BYTES
         };
 
         self.key.len()
             + match &self.op {
                 RegisterOp::Put(value) => value.len(),
                 RegisterOp::Write(writes) => writes.iter().map(encoded_bytes).sum(),
+                RegisterOp::ListAfter { after, .. } => after.len(),
                 RegisterOp::Get | RegisterOp::Delete | RegisterOp::List | RegisterOp::ListFirst(_) => 0,
             }
     }
@@ -224,19 +285,22 @@ impl RegisterRequest {
     /// Fails with [`Rejected::Oversized`] if a key or the whole write is too long, and with
     /// [`Rejected::InvalidRegisterWrite`].
     pub fn validate(&self) -> Result<(), Rejected> {
-        let longest_key = self.changes().map(|(key, ..)| key.len()).fold(self.key.len(), usize::max);
+        let keys = self.parts().map(|(key, ..)| key).chain(self.page().0);
+        let longest_key = keys.map(str::len).fold(self.key.len(), usize::max);
         if longest_key > KEY_BYTES_MAX {
             return Err(Rejected::Oversized { what: Field::Key, len: longest_key, max: KEY_BYTES_MAX });
         }
 
-        let len = self.changes().map(|(key, value, _)| write_bytes(key, value)).sum();
+        let values = self.changes().filter_map(|(_, value, _)| value).map(<[u8]>::len);
+        let len = self.parts().map(|(key, ..)| write_bytes(key, None)).chain(values).sum();
         if len > REGISTER_BYTES_MAX {
             return Err(Rejected::Oversized { what: Field::Register, len, max: REGISTER_BYTES_MAX });
         }
 
         let RegisterOp::Write(writes) = &self.op else { return Ok(()) };
         let has_unused_fields = self.expect != Expect::Anything || !self.key.is_empty();
-        if writes.is_empty() || has_unused_fields || writes.iter().any(|write| write.ttl.is_some()) {
+        let has_change = self.changes().next().is_some() || self.deleted_prefixes().next().is_some();
+        if !has_change || has_unused_fields || !writes.iter().all(Write::fits_registers) {
             return Err(Rejected::InvalidRegisterWrite);
         }
         Ok(())
@@ -353,8 +417,9 @@ pub enum RegisterState {
     KeyBacklog,
     /// A long value or a list has not crossed the link between this member and this leader in time.
     SlowTransfer(NodeId),
-    /// This leader runs release 0.2.0, with which this member exchanges no long values.
-    OutdatedLeader(NodeId),
+    /// This voter runs release 0.2.0, which lacks checks, deletes of a prefix and pages. As the leader, it exchanges
+    /// no long values with this member either.
+    OutdatedVoter(NodeId),
 }
 
 impl RegisterState {
@@ -396,9 +461,10 @@ impl RegisterState {
                  at a time, or allow more time",
                 name_of(*leader)
             ),
-            Self::OutdatedLeader(leader) => alloc::format!(
-                "outdated leader: values above {SHORT_REGISTER_BYTES} bytes need a newer release on {}; upgrade it",
-                name_of(*leader)
+            Self::OutdatedVoter(voter) => alloc::format!(
+                "outdated voter: values above {SHORT_REGISTER_BYTES} bytes, checks, pages and deletes of a prefix need a \
+                 newer release on {}; upgrade it",
+                name_of(*voter)
             ),
             Self::NeedsRecovery(ids) => alloc::format!(
                 "recovery needed: the data is missing on {}, so writes may be lost; recover the registers",

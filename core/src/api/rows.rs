@@ -246,10 +246,16 @@ impl Rows {
 
     /// Returns the size of the rows before a prefix, and that of the first `count` rows with it.
     pub(crate) fn extent(&self, prefix: &str, count: usize) -> (Size, Size) {
-        let (start, _) = self.seek(&|child, _| child.last_key() < prefix);
+        self.extent_after(prefix, None, count)
+    }
+
+    /// Like [`extent`](Self::extent), but starts with the first row that follows a key.
+    pub(crate) fn extent_after(&self, prefix: &str, after: Option<&str>, count: usize) -> (Size, Size) {
+        let is_earlier = |key: &str| key < prefix || Some(key) <= after;
+        let (start, _) = self.seek(&|child, _| is_earlier(child.last_key()));
         let (end, _) = self.seek(&|child, end| {
             let key = child.last_key();
-            key < prefix || key.starts_with(prefix) && end.rows - start.rows <= count
+            is_earlier(key) || key.starts_with(prefix) && end.rows - start.rows <= count
         });
         (start, end - start)
     }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::error::{Field, Rejected};
 use crate::api::expect::Expect;
+use crate::api::value::Register;
 use crate::base::id::Version;
 use crate::base::key::ENTRY_BYTES;
 use crate::base::limits::{KEY_BYTES_MAX, WRITE_BYTES_MAX};
@@ -20,6 +21,7 @@ const TRANSIENT_TTL: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// A change to one key, in this node's [member map](crate::Command::Write), the [KV store](crate::Command::Kv) or the
 /// [registers](crate::registers::RegisterRequest::write).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "EncodedWrite", into = "EncodedWrite")]
 #[non_exhaustive]
 pub struct Write {
     /// The key, at most `limits::KEY_BYTES_MAX` (255) bytes of UTF-8.
@@ -32,19 +34,137 @@ pub struct Write {
     /// A precondition on the key. If it fails, the whole command is rejected with
     /// [`Rejected::Conflict`](crate::Rejected::Conflict).
     pub expect: Expect,
+    /// What the write does with its key. Only the registers take other kinds than a change.
+    pub kind: WriteKind,
+}
+
+/// What a [`Write`] does with its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum WriteKind {
+    /// Sets or deletes the key.
+    Change,
+    /// Only checks the condition of the key.
+    Check,
+    /// Deletes all keys that start with the key.
+    DeletePrefix,
+    /// Only checks that this many keys start with the key, and that none is later than the expected version.
+    CheckPrefix(u32),
+}
+
+impl WriteKind {
+    /// Returns whether the key of the write is a prefix.
+    #[must_use]
+    pub const fn is_prefix(self) -> bool {
+        matches!(self, Self::DeletePrefix | Self::CheckPrefix(_))
+    }
+}
+
+/// The condition and the kind of a write, in journals and messages. A change needs no room for its kind.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum EncodedCondition {
+    Anything,
+    Nothing,
+    Version(Version),
+    Of { kind: WriteKind, expect: Expect },
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "Write")]
+pub(crate) struct EncodedWrite {
+    pub(crate) key: String,
+    pub(crate) value: Option<Vec<u8>>,
+    pub(crate) ttl: Option<Duration>,
+    pub(crate) expect: EncodedCondition,
+}
+
+impl From<Write> for EncodedWrite {
+    fn from(write: Write) -> Self {
+        Self { expect: write.encoded_condition(), key: write.key, value: write.value, ttl: write.ttl }
+    }
+}
+
+impl From<EncodedWrite> for Write {
+    fn from(EncodedWrite { key, value, ttl, expect }: EncodedWrite) -> Self {
+        let (kind, expect) = match expect {
+            EncodedCondition::Anything => (WriteKind::Change, Expect::Anything),
+            EncodedCondition::Nothing => (WriteKind::Change, Expect::Nothing),
+            EncodedCondition::Version(version) => (WriteKind::Change, Expect::Version(version)),
+            EncodedCondition::Of { kind, expect } => (kind, expect),
+        };
+        Self { key, value, ttl, expect, kind }
+    }
 }
 
 impl Write {
     /// Creates a write that sets a key.
     #[must_use]
     pub fn put(key: impl Into<String>, value: impl Into<Vec<u8>>) -> Self {
-        Self { key: key.into(), value: Some(value.into()), ttl: None, expect: Expect::Anything }
+        Self { value: Some(value.into()), ..Self::delete(key) }
     }
 
     /// Creates a write that deletes a key. Deleting a missing key is not an error.
     #[must_use]
     pub fn delete(key: impl Into<String>) -> Self {
-        Self { key: key.into(), value: None, ttl: None, expect: Expect::Anything }
+        Self { key: key.into(), value: None, ttl: None, expect: Expect::Anything, kind: WriteKind::Change }
+    }
+
+    /// Creates a write that sets a key to the JSON form of a value.
+    ///
+    /// # Errors
+    /// The value has no JSON form.
+    #[cfg(feature = "json")]
+    pub fn put_json(key: impl Into<String>, value: &impl Serialize) -> Result<Self, serde_json::Error> {
+        Ok(Self::put(key, serde_json::to_vec(value)?))
+    }
+
+    /// Creates a condition on a register that an [atomic write](crate::registers::RegisterRequest::write) does not
+    /// change.
+    #[doc(alias("compare", "guard"))]
+    #[must_use]
+    pub fn check(key: impl Into<String>, expect: Expect) -> Self {
+        Self { kind: WriteKind::Check, expect, ..Self::delete(key) }
+    }
+
+    /// Creates the condition that the registers with a prefix are still those of a list: none was added, written
+    /// or deleted. `listed` is the whole result of that list, or a snapshot of a watch.
+    #[must_use]
+    pub fn check_prefix<'a, K>(
+        prefix: impl Into<String>,
+        listed: impl IntoIterator<Item = (K, &'a Register)>,
+    ) -> Self {
+        let (count, latest) = listed.into_iter().fold((0_u32, None), |(count, latest), (_, register)| {
+            (count.saturating_add(1), latest.max(Some(register.version)))
+        });
+        let expect = latest.map_or(Expect::Nothing, Expect::Version);
+        Self { kind: WriteKind::CheckPrefix(count), expect, ..Self::delete(prefix) }
+    }
+
+    /// Creates a part of an [atomic write](crate::registers::RegisterRequest::write) that deletes all registers with
+    /// a prefix. That happens before the other changes, so a write can replace the content of a prefix.
+    #[must_use]
+    pub fn delete_prefix(prefix: impl Into<String>) -> Self {
+        Self { kind: WriteKind::DeletePrefix, ..Self::delete(prefix) }
+    }
+
+    pub(crate) const fn encoded_condition(&self) -> EncodedCondition {
+        match (self.kind, self.expect) {
+            (WriteKind::Change, Expect::Anything) => EncodedCondition::Anything,
+            (WriteKind::Change, Expect::Nothing) => EncodedCondition::Nothing,
+            (WriteKind::Change, Expect::Version(version)) => EncodedCondition::Version(version),
+            (kind, expect) => EncodedCondition::Of { kind, expect },
+        }
+    }
+
+    /// Returns whether the registers would use every field.
+    pub(crate) fn fits_registers(&self) -> bool {
+        let is_conditional = self.expect != Expect::Anything;
+        self.ttl.is_none()
+            && match self.kind {
+                WriteKind::Change => true,
+                WriteKind::Check | WriteKind::CheckPrefix(_) => is_conditional && self.value.is_none(),
+                WriteKind::DeletePrefix => !is_conditional && self.value.is_none(),
+            }
     }
 
     /// Makes the value expire after `ttl`.
@@ -104,6 +224,9 @@ impl Write {
 
     fn validate(&self, version: Option<Version>) -> Result<(), Rejected> {
         check_size(Field::Key, self.key.len(), KEY_BYTES_MAX)?;
+        if self.kind != WriteKind::Change {
+            return Err(Rejected::OnlyForRegisters);
+        }
 
         if self.expect.holds(version) {
             Ok(())

@@ -4,6 +4,7 @@ mod backup;
 pub(crate) mod connection;
 pub(crate) mod follow;
 mod force;
+mod foreign_exports;
 pub(crate) mod join;
 pub(crate) mod kv;
 pub(crate) mod lock;

@@ -248,6 +248,9 @@ pub(crate) enum Request {
         /// The most registers to return.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         limit: Option<usize>,
+        /// The key after which the list starts.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        after: Option<String>,
     },
     /// Writes registers: either all keys or none.
     RegisterWrite {

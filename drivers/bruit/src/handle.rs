@@ -2,6 +2,7 @@
 
 #[macro_use]
 pub(crate) mod admin;
+pub(crate) mod json_values;
 pub(crate) mod lock;
 #[macro_use]
 pub(crate) mod methods;

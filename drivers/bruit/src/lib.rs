@@ -95,8 +95,8 @@ pub use names::*;
 #[cfg(feature = "udp")]
 #[doc(inline)]
 pub use udp::{
-    Admin, Bruit, Follow, Kv, KvWatch, LiveViews, Lock, Messages, Notices, RegisterWatch, Registers,
-    Responses, Run, Shard, ShardTasks, Shards, Singleton, SingletonTask, Views,
+    Admin, Bruit, Follow, JsonWatch, Kv, KvWatch, LiveViews, Lock, Messages, Notices, RegisterWatch,
+    Registers, Responses, Run, Shard, ShardTasks, Shards, Singleton, SingletonTask, Views,
 };
 
 // The pages' examples are tested in the repository, where they can use the simulator.

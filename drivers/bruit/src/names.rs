@@ -55,7 +55,7 @@ pub mod data {
     pub use crate::driver::live::MemberMap;
     pub use crate::subscriptions::follow::{KvUpdate, StoreUpdate};
     #[doc(inline)]
-    pub use bruit_core::admin::RegisterReport;
+    pub use bruit_core::admin::{RegisterReport, RegisterUsage};
     #[doc(inline)]
     pub use bruit_core::kv::{Change as KvChange, Entry as KvEntry};
     #[doc(inline)]
@@ -65,7 +65,7 @@ pub mod data {
     #[doc(inline)]
     pub use bruit_core::store::{Change, Holding, Snapshot, Value};
     #[doc(inline)]
-    pub use bruit_core::{Version, Write};
+    pub use bruit_core::{Version, Write, WriteKind};
 }
 
 /// The states of the quorum, the leader, locks and shards, and the roster of voters.

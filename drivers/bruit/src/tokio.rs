@@ -104,7 +104,7 @@ pub use kv::Kv;
 pub use lock::Lock;
 pub use messages::Messages;
 pub use notices::Notices;
-pub use registers::{RegisterWatch, Registers};
+pub use registers::{JsonWatch, RegisterWatch, Registers};
 pub use responses::Responses;
 pub use runtime::{RuntimeGuard, use_runtime};
 pub use schedule::Run;

@@ -81,7 +81,7 @@ pub use follow::{Follow, KvWatch};
 pub use handle::Bruit;
 pub use kv::Kv;
 pub use lock::Lock;
-pub use registers::{RegisterWatch, Registers};
+pub use registers::{JsonWatch, RegisterWatch, Registers};
 pub use schedule::Run;
 pub use shards::{Shard, Shards};
 pub use singleton::{Singleton, SingletonTask};

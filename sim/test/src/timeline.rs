@@ -11,7 +11,7 @@ use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
 use bruit_core::registers::{RegisterError, RegisterOp, RegisterRequest, RegisterResponse};
 use bruit_core::shards::ShardChange;
-use bruit_core::{Command, Expect, Member, MemberChange, Notice, Time, Write, wire};
+use bruit_core::{Command, Expect, Member, MemberChange, Notice, Time, Write, WriteKind, wire};
 
 use crate::base::Index;
 use crate::kernel::{Check, Cluster, Happening, Violation};
@@ -330,6 +330,7 @@ pub fn describe_register_request(request: &RegisterRequest) -> String {
         RegisterOp::Delete => format!("delete {key:?}"),
         RegisterOp::List => format!("list {key:?}"),
         RegisterOp::ListFirst(count) => format!("list of the first {count} under {key:?}"),
+        RegisterOp::ListAfter { after, count } => format!("list of {count} after {after:?} under {key:?}"),
         RegisterOp::Write(writes) => {
             format!("write{}", writes.iter().map(describe_write).collect::<String>())
         }
@@ -359,9 +360,12 @@ pub(crate) fn describe_register_result(result: &Result<RegisterResponse, Registe
 }
 
 fn describe_write(write: &Write) -> String {
-    match &write.value {
-        Some(value) => format!(" {}{}", write.key, describe_payload("", value)),
-        None => format!(" {} deleted", write.key),
+    match (&write.value, write.kind) {
+        (Some(value), _) => format!(" {}{}", write.key, describe_payload("", value)),
+        (None, WriteKind::Check) => format!(" {} checked", write.key),
+        (None, WriteKind::CheckPrefix(count)) => format!(" {}* checked for {count} keys", write.key),
+        (None, WriteKind::DeletePrefix) => format!(" {}* deleted", write.key),
+        (None, _) => format!(" {} deleted", write.key),
     }
 }
 

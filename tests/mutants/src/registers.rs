@@ -48,8 +48,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         checks: &["CR1"],
         patches: &[(
             "core/src/coordination/registers/table.rs",
-            "in request.changes().enumerate() {",
-            "in request.changes().enumerate().take(1) {",
+            "in request.parts().enumerate() {",
+            "in request.parts().enumerate().take(1) {",
         )],
         by: By::Model("coordination::registers::tests::large::failed_condition_or_quota_changes_nothing"),
     },
@@ -59,7 +59,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         patches: &[(
             "core/src/coordination/registers/overlap.rs",
             "writes.binary_search_by(|write| write.key.as_str().cmp(key)).is_ok()",
-            "writes[0].key == key",
+            "writes.first().is_some_and(|first| first.key == key)",
         )],
         by: By::Model(
             "coordination::registers::tests::large::short_write_does_not_overtake_a_long_one_to_its_key",
@@ -140,12 +140,30 @@ pub(super) const MUTANTS: &[Mutant] = &[
         by: RANDOM_RUNS,
     },
     Mutant {
+        name: "a-check-of-a-prefix-ignores-deletes",
+        checks: &["CR1"],
+        patches: &[("core/src/coordination/registers/table.rs", ".1.rows == count", ".1.rows <= count")],
+        by: By::Unit(
+            "coordination::registers::tests::prefixes::check_of_a_prefix_notices_each_kind_of_change",
+        ),
+    },
+    Mutant {
+        name: "a-check-deletes-its-key",
+        checks: &["CR1"],
+        patches: &[(
+            "core/src/coordination/registers/writes.rs",
+            "write.kind == WriteKind::Change",
+            "write.kind != WriteKind::DeletePrefix",
+        )],
+        by: By::Unit("coordination::registers::tests::prefixes::check_guards_a_write_and_keeps_its_key"),
+    },
+    Mutant {
         name: "a-conditional-delete-always-succeeds",
         checks: &["CR1"],
         patches: &[(
             "core/src/coordination/registers/table.rs",
-            "if !expect.holds(version) {",
-            "if !expect.holds(version) && request.op != RegisterOp::Delete {",
+            "if !holds {",
+            "if !holds && request.op != RegisterOp::Delete {",
         )],
         by: By::SmallSweep,
     },

@@ -78,6 +78,7 @@ impl Services<'_> {
                 Err(error) => return Progress::Ended(Err(error)),
             },
             AdminOp::RegisterStatus => Ok(AdminResponse::Registers(self.register_report(cx))),
+            AdminOp::RegisterUsage => Ok(AdminResponse::RegisterUsage(self.register_usage(cx))),
             AdminOp::RecoverRegisters(source) => match self.start_recovery(*source, cx) {
                 Ok(()) => {
                     job.stage = Stage::Recovering;

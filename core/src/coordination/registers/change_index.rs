@@ -38,13 +38,10 @@ impl ChangeIndex {
             self.term_ends.push_back(entry.previous);
         }
 
-        for change in &entry.changes {
-            if let Change::Row { key, value: None } = change
-                && table.get(key).is_some()
-            {
-                self.deleted
-                    .insert(key.clone(), Register { value: Vec::new(), version: entry.stamp.version() });
-            }
+        let deletes =
+            entry.changes.iter().filter(|change| !matches!(change, Change::Row { value: Some(_), .. }));
+        for (key, _) in deletes.flat_map(|change| table.replaced_by(change)) {
+            self.deleted.insert(key.clone(), Register { value: Vec::new(), version: entry.stamp.version() });
         }
 
         // The first list of a larger table takes longer, during which more deletions must be remembered.

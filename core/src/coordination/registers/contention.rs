@@ -14,6 +14,7 @@ use super::env::Env;
 use super::message::Outcome;
 use crate::api::expect::Expect;
 use crate::api::register::RegisterRequest;
+use crate::api::write::WriteKind;
 use crate::base::id::{NodeId, Version};
 use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
@@ -73,7 +74,11 @@ impl Contention {
             Outcome::ConflictAt { index, version } => (index, version),
             _ => return,
         };
-        let Some((key, _, Expect::Version(_))) = request.changes().nth(index) else { return };
+        let Some((key, WriteKind::Change | WriteKind::Check, Expect::Version(_))) =
+            request.parts().nth(index)
+        else {
+            return;
+        };
 
         self.forget_old_conflicts(env);
         if self.losers.len() >= KEYS_MAX && !self.losers.contains_key(key) {
@@ -112,12 +117,12 @@ impl Contention {
         awaited_until: Time,
         env: &Env<'_>,
     ) -> Option<Delay> {
-        if self.losers.is_empty() || request.changes().all(|(.., expect)| expect == Expect::Anything) {
+        if self.losers.is_empty() || request.parts().all(|(.., expect)| expect == Expect::Anything) {
             return None;
         }
 
         let mut keys = Vec::new();
-        for (key, ..) in request.changes() {
+        for (key, ..) in request.parts() {
             if let Some(losers) = self.losers.get_mut(key) {
                 losers.remove(&member);
                 keys.extend((!losers.is_empty()).then(|| String::from(key)));

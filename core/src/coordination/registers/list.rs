@@ -20,9 +20,14 @@ pub(super) struct FrozenList {
 }
 
 impl FrozenList {
-    /// Freezes the first `count` rows with a prefix.
-    pub(super) fn new(rows: &Rows, prefix: &str, count: usize) -> Self {
-        let (before, size) = rows.extent(prefix, count);
+    /// Freezes the rows with a prefix.
+    pub(super) fn new(rows: &Rows, prefix: &str) -> Self {
+        Self::of_page(rows, prefix, (None, usize::MAX))
+    }
+
+    /// Freezes the first `count` rows with a prefix that follow a key.
+    pub(super) fn of_page(rows: &Rows, prefix: &str, (after, count): (Option<&str>, usize)) -> Self {
+        let (before, size) = rows.extent_after(prefix, after, count);
         Self { rows: rows.clone(), start: before.bytes, len: size.bytes }
     }
 
@@ -93,7 +98,7 @@ mod tests {
             |len| (format!("b/{len:05}"), Register { value: vec![7; len], version: Version::default() });
         let listed = [0, 127, 128, 16_383, 16_384].map(row);
         let others = ["a", "c"].map(|key| (key.into(), row(9).1));
-        let list = FrozenList::new(&listed.iter().cloned().chain(others).collect(), "b/", usize::MAX);
+        let list = FrozenList::new(&listed.iter().cloned().chain(others).collect(), "b/");
 
         for size in [1_024, 61] {
             let parts = (0..list.len()).step_by(size).flat_map(|offset| list.encode_part(offset, size));

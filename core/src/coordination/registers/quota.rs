@@ -1,6 +1,8 @@
 //! How large a write may make the table: the quota, and the reserve for the records of schedules (rule I19).
 
 use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
 
 use super::env::Env;
 use super::message::{Change, Outcome, ReplicaSet};
@@ -28,6 +30,13 @@ pub fn is_record(key: &str) -> bool {
 #[must_use]
 pub fn bytes_against_quota(bytes: usize, record_bytes: usize) -> usize {
     bytes - record_bytes.min(Purpose::Application.reserve_bytes())
+}
+
+/// Returns whether a table takes more than four fifths of the quota. That lasts down to three quarters, so that a
+/// size near the threshold causes no stream of gossip.
+pub(super) const fn is_nearly_full(table: &Table, was_nearly_full: bool, env: &Env<'_>) -> bool {
+    let quota = env.settings.quota_bytes as usize;
+    table.bytes() > quota - quota / if was_nearly_full { 4 } else { 5 }
 }
 
 /// What a write is for. Each purpose has a third of the reserve that the previous ones cannot take.
@@ -93,13 +102,22 @@ impl Room {
     }
 }
 
-/// Returns a size after some changes with distinct keys, given its value before them and the keys that it counts.
+/// Returns a size after some changes, given its value before them and the keys that it counts. Their keys are
+/// distinct, and their prefixes come first, in order, and do not overlap.
 fn bytes_after(mut bytes: usize, rows: &[Change], table: &Table, counts: fn(&str) -> bool) -> usize {
+    let mut prefixes: Vec<&String> = Vec::new();
     for change in rows {
-        if let Change::Row { key, value } = change
+        if let Change::DeletePrefix(prefix) = change {
+            let deleted = table.replaced_by(change).filter(|(key, _)| counts(key));
+            bytes -= deleted.map(|(key, register)| row_bytes(key, Some(&register.value))).sum::<usize>();
+            prefixes.push(prefix);
+        } else if let Change::Row { key, value } = change
             && counts(key)
         {
-            bytes = bytes - table.stored_bytes(key) + row_bytes(key, value.as_deref());
+            let earlier = &prefixes[..prefixes.partition_point(|prefix| *prefix <= key)];
+            let is_deleted = earlier.last().is_some_and(|prefix| key.starts_with(*prefix));
+            bytes = bytes - if is_deleted { 0 } else { table.stored_bytes(key) }
+                + row_bytes(key, value.as_deref());
         }
     }
     bytes

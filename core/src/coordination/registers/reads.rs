@@ -6,7 +6,6 @@ use super::message::{Blob, Outcome, Reader, SPAN_BYTES, Span, Stamp};
 use super::replica::Replica;
 use super::sessions::{QueuedRequest, Sessions};
 use super::uploads::Uploads;
-use crate::api::register::RegisterOp;
 use crate::base::id::NodeId;
 
 /// Returns the result of a read while no table exists.
@@ -45,12 +44,7 @@ impl Reads<'_> {
         }
 
         if queued.request.is_list() {
-            let count = if let RegisterOp::ListFirst(count) = queued.request.op {
-                count as usize
-            } else {
-                usize::MAX
-            };
-            let list = FrozenList::new(self.replica.table.rows(), key, count);
+            let list = FrozenList::of_page(self.replica.table.rows(), key, queued.request.page());
             return self.offer(member, list, 0, env).map(Outcome::Listed);
         }
 
@@ -66,7 +60,7 @@ impl Reads<'_> {
         let span = Span { after, stamp: table.stamp, count: table.rows().extent(prefix, usize::MAX).1.rows };
 
         // Deletions can make the changes larger than any download.
-        let all = FrozenList::new(table.rows(), prefix, usize::MAX);
+        let all = FrozenList::new(table.rows(), prefix);
         match after.and_then(|after| changes.changes(table.rows(), prefix, after, all.len())) {
             Some(rows) => (span, FrozenList::of_all(rows)),
             None => (Span { after: None, ..span }, all),

@@ -50,11 +50,13 @@ impl Salvage {
     fn apply(&mut self, entry: Entry) {
         let version = entry.stamp.version();
         for change in entry.changes {
-            if let Change::Row { key, value } = change {
-                match value {
-                    Some(value) => self.registers.insert(key, Register { value, version }),
-                    None => self.registers.remove(&key),
-                };
+            match change {
+                Change::Row { key, value: Some(value) } => {
+                    _ = self.registers.insert(key, Register { value, version })
+                }
+                Change::Row { key, value: None } => _ = self.registers.remove(&key),
+                Change::DeletePrefix(prefix) => self.registers.retain(|key, _| !key.starts_with(&prefix)),
+                Change::Fence(_) | Change::EvictFence(_) | Change::Sets(_) | Change::Origin(_) => {}
             }
         }
     }

@@ -8,8 +8,10 @@ use serde::Serialize;
 use super::codec::{Codec, codec};
 use super::env::Env;
 use super::message::{Change, Entry, Outcome, ReplicaSet, Stamp, are_valid_sets};
+use crate::api::expect::Expect;
 use crate::api::register::{Fence, Register, RegisterOp, RegisterRequest};
 use crate::api::rows::Rows;
+use crate::api::write::WriteKind;
 use crate::base::id::Version;
 use crate::base::limits::{
     FENCES_MAX, LOCK_TOKENS, REGISTER_BYTES_MAX, REGISTERS_QUOTA_MAX, REGISTERS_RESERVE_BYTES,
@@ -161,13 +163,25 @@ impl Table {
     /// Adds an entry that is about to be applied to the `earlier` proposals.
     pub(super) fn proposals_with(&self, earlier: Option<Proposals>, entry: &Entry) -> Proposals {
         let mut proposals = earlier.unwrap_or(Proposals { after: self.stamp, overwritten: Vec::new() });
-        for change in &entry.changes {
-            if let Change::Row { key, .. } = change {
-                let replaced = self.rows.get(key).map(|row| (key.clone(), row.version, entry.stamp.index));
-                proposals.overwritten.extend(replaced);
-            }
-        }
+        let replaced = entry.changes.iter().flat_map(|change| self.replaced_by(change));
         proposals
+            .overwritten
+            .extend(replaced.map(|(key, row)| (key.clone(), row.version, entry.stamp.index)));
+        proposals
+    }
+
+    /// Returns the registers that a change overwrites or deletes.
+    pub(super) fn replaced_by<'a>(
+        &'a self,
+        change: &'a Change,
+    ) -> impl Iterator<Item = (&'a String, &'a Register)> {
+        let (single, prefix) = match change {
+            Change::Row { key, .. } => (self.rows.get(key).map(|register| (key, register)), None),
+            Change::DeletePrefix(prefix) => (None, Some(prefix)),
+            Change::Fence(_) | Change::EvictFence(_) | Change::Sets(_) | Change::Origin(_) => (None, None),
+        };
+        let rows = prefix.into_iter().flat_map(|prefix| self.rows.with_prefix(prefix));
+        single.into_iter().chain(rows.map(|row| (&row.key, &row.register)))
     }
 
     /// Returns whether `next` has every value, deletion and fence of this copy. The entries that only this
@@ -199,6 +213,12 @@ impl Table {
                         None => self.rows.remove(&key),
                     };
                     self.bytes -= old.map_or(0, |old| row_bytes(&old.key, Some(&old.register.value)));
+                }
+                Change::DeletePrefix(prefix) => {
+                    for row in self.rows.with_prefix(&prefix).cloned().collect::<Vec<_>>() {
+                        self.rows.remove(&row.key);
+                        self.bytes -= row_bytes(&row.key, Some(&row.register.value));
+                    }
                 }
                 Change::Fence(Fence { lock, token }) => {
                     self.fences.insert(lock, StoredFence { token, used_at: self.stamp.index });
@@ -283,9 +303,15 @@ impl Table {
 
     /// Checks all conditions of a write against the current state.
     pub(super) fn check_conditions(&self, request: &RegisterRequest) -> Result<(), Outcome> {
-        for (index, (key, _, expect)) in request.changes().enumerate() {
-            let version = self.rows.get(key).map(|row| row.version);
-            if !expect.holds(version) {
+        for (index, (key, kind, expect)) in request.parts().enumerate() {
+            let (version, holds) = if let WriteKind::CheckPrefix(count) = kind {
+                (None, self.is_as_listed(key, count as usize, expect))
+            } else {
+                let version = self.rows.get(key).map(|row| row.version);
+                (version, expect.holds(version))
+            };
+
+            if !holds {
                 let has_several = matches!(request.op, RegisterOp::Write(_));
                 return Err(if has_several {
                     Outcome::ConflictAt { index, version }
@@ -295,6 +321,14 @@ impl Table {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a prefix has the rows of a list with this count and latest version. Rows that are no later
+    /// were all in that list, so the count shows whether one is missing (rule I17).
+    fn is_as_listed(&self, prefix: &str, count: usize, latest: Expect) -> bool {
+        let latest = if let Expect::Version(version) = latest { version } else { Version::default() };
+        self.rows.extent(prefix, usize::MAX).1.rows == count
+            && self.rows.newer(prefix, latest).next().is_none()
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&Register> {

@@ -13,6 +13,7 @@ mod history;
 mod large;
 mod model;
 mod overload;
+mod prefixes;
 mod prior_use;
 mod quota;
 mod random;

@@ -105,10 +105,15 @@ impl Watchers {
     /// Records an uncommitted write.
     pub(super) fn on_write(&mut self, rows: &[Change], stamp: Stamp) {
         for change in rows {
-            if let Change::Row { key, .. } = change {
-                for prefix in prefixes_of(key, &self.by_prefix) {
-                    self.due.insert(prefix.into(), stamp.index);
-                }
+            let (Change::Row { key, .. } | Change::DeletePrefix(key)) = change else { continue };
+            self.due.extend(
+                prefixes_of(key, &self.by_prefix).into_iter().map(|prefix| (prefix.into(), stamp.index)),
+            );
+
+            if let Change::DeletePrefix(_) = change {
+                let later = self.by_prefix.range::<String, _>(key..).map(|(prefix, _)| prefix);
+                let inner = later.take_while(|prefix| prefix.starts_with(key));
+                self.due.extend(inner.map(|prefix| (prefix.clone(), stamp.index)));
             }
         }
     }

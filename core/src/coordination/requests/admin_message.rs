@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::message::truncate;
-use crate::api::admin::{AdminError, AdminOp, AdminResponse, RegisterReport};
+use crate::api::admin::{AdminError, AdminOp, AdminResponse, RegisterReport, RegisterUsage};
 use crate::api::error::{DecodeError, Rejected};
 use crate::api::register::{History, Recovery, ReplicaStatus};
 use crate::api::request::RequestFailure;
@@ -83,6 +83,7 @@ pub(crate) fn encode_op(op: &AdminOp) -> Result<Vec<u8>, Rejected> {
         AdminOp::AddVoter(member) => (7, id(member)),
         AdminOp::RemoveVoter(node) => (8, id(node)),
         AdminOp::RegisterStatus => (9, Vec::new()),
+        AdminOp::RegisterUsage => (16, Vec::new()),
         AdminOp::RecoverRegisters(Recovery::Latest) => (10, Vec::new()),
         AdminOp::RecoverRegisters(Recovery::From(member)) => (11, id(member)),
         AdminOp::RecoverRegisters(Recovery::Empty) => (12, Vec::new()),
@@ -120,6 +121,7 @@ pub(crate) fn decode_op(bytes: &[u8]) -> Result<AdminOp, DecodeError> {
         7 => AdminOp::AddVoter(NodeId(reader.u64()?)),
         8 => AdminOp::RemoveVoter(NodeId(reader.u64()?)),
         9 => AdminOp::RegisterStatus,
+        16 => AdminOp::RegisterUsage,
         10 => AdminOp::RecoverRegisters(Recovery::Latest),
         11 => AdminOp::RecoverRegisters(Recovery::From(NodeId(reader.u64()?))),
         12 => AdminOp::RecoverRegisters(Recovery::Empty),
@@ -163,6 +165,12 @@ pub(crate) fn encode_result(result: Result<AdminResponse, AdminError>) -> Vec<u8
             out.put_u8(6);
             put_message(warnings.join("\n"), &mut out);
         }
+        Ok(AdminResponse::RegisterUsage(RegisterUsage { keys, bytes, quota_bytes })) => {
+            out.put_u8(7);
+            for number in [keys, bytes, quota_bytes] {
+                out.put_varint(number as u64);
+            }
+        }
     }
     out
 }
@@ -190,6 +198,10 @@ fn read_result(reader: &mut Reader<'_>) -> Result<Result<AdminResponse, AdminErr
         }
         4 => Err(AdminError::Unavailable(text(reader))),
         6 => Ok(AdminResponse::SafeToStop { warnings: text(reader).lines().map(String::from).collect() }),
+        7 => {
+            let (keys, bytes) = (count(reader)?, count(reader)?);
+            Ok(AdminResponse::RegisterUsage(RegisterUsage { keys, bytes, quota_bytes: count(reader)? }))
+        }
         _ => Err(AdminError::Unknown),
     })
 }
@@ -339,6 +351,7 @@ mod tests {
             AdminOp::CheckStop(None),
             AdminOp::CheckStop(Some(ID)),
             AdminOp::RecoverMajority(vec![ID, NodeId(9)]),
+            AdminOp::RegisterUsage,
         ];
 
         for (code, op) in (0..).zip(ops) {
@@ -350,7 +363,7 @@ mod tests {
 
     #[test]
     fn operation_of_a_later_release_is_not_guessed() {
-        assert!(decode_op(&[16]).is_err() && decode_op(&[10, 0]).is_err());
+        assert!(decode_op(&[17]).is_err() && decode_op(&[10, 0]).is_err());
     }
 
     #[test]
@@ -374,6 +387,7 @@ mod tests {
             AdminResponse::Roster(RosterVersion(77)),
             AdminResponse::Registers(report),
             AdminResponse::Recovered { keys: 5 },
+            AdminResponse::RegisterUsage(RegisterUsage { keys: 1, bytes: 300, quota_bytes: 4 << 20 }),
             AdminResponse::SafeToStop { warnings: Vec::new() },
             AdminResponse::SafeToStop { warnings: vec!["one".into(), "two".into()] },
         ];

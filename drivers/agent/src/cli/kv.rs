@@ -89,14 +89,15 @@ pub(crate) enum KvCommand {
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
-    /// Restore a backup made by `export`. Other keys are kept.
+    /// Restore a backup made by `export`, or an export of etcd or Consul. Other keys are kept.
     ///
     /// Each line is a JSON object such as {"key":"flags/dark","value":"on"}. The optional field `life_ms` is
-    /// a TTL in milliseconds. Unknown fields are ignored with a warning.
+    /// a TTL in milliseconds. Unknown fields are ignored with a warning. The output of `etcdctl get --prefix
+    /// -w json` and of `consul kv export` is read too.
     ///
     /// A value is a string, {"text":".."} or {"hex":".."}. TTLs restart at the import, which assigns new
     /// versions and uses the last line of each key. The limits are 1 MiB per line, 1 GiB of repeated keys,
-    /// and 256 MiB for a UTF-16 file.
+    /// and 256 MiB for a UTF-16 file or such an export.
     Import {
         /// The file, or - for standard input.
         file: PathBuf,

@@ -23,15 +23,21 @@ pub(crate) struct FenceArgs {
 #[derive(Debug, Args)]
 pub(crate) struct WriteArgs {
     /// Set this key to this value. The value - reads raw bytes from standard input.
-    #[arg(long, num_args = 2, value_names = ["KEY", "VALUE"], allow_hyphen_values = true, required_unless_present = "delete")]
+    #[arg(long, num_args = 2, value_names = ["KEY", "VALUE"], allow_hyphen_values = true, required_unless_present_any = ["delete", "delete_prefix"])]
     pub(crate) put: Vec<String>,
     /// Delete this key.
     #[arg(long, value_name = "KEY")]
     pub(crate) delete: Vec<String>,
-    /// Write only if this key, which is one of the changed keys, has this version.
+    /// Delete all keys with this prefix, before the other changes.
+    #[arg(long, value_name = "PREFIX")]
+    pub(crate) delete_prefix: Vec<String>,
+    /// Write only if the keys with this prefix are still those in FILE, the output of `bruit register export PREFIX`.
+    #[arg(long, num_args = 2, value_names = ["PREFIX", "FILE"])]
+    pub(crate) if_exported: Vec<String>,
+    /// Write only if this key has this version. The write need not change it.
     #[arg(long, num_args = 2, value_names = ["KEY", "VERSION"])]
     pub(crate) if_version: Vec<String>,
-    /// Write only if this key, which is one of the changed keys, has no value.
+    /// Write only if this key has no value. The write need not change it.
     #[arg(long, value_name = "KEY")]
     pub(crate) if_absent: Vec<String>,
     #[command(flatten)]
@@ -81,7 +87,7 @@ pub(crate) enum RegisterCommand {
         /// Delete only if the register has this version.
         #[arg(long, value_name = "VERSION", value_parser = version)]
         if_version: Option<Version>,
-        /// Delete all registers that start with KEY. This is not atomic.
+        /// Delete all registers that start with KEY, atomically.
         #[arg(long, conflicts_with = "if_version")]
         prefix: bool,
         #[command(flatten)]
@@ -100,6 +106,9 @@ pub(crate) enum RegisterCommand {
         /// Only this many registers, those with the lowest keys.
         #[arg(long, value_name = "COUNT")]
         limit: Option<usize>,
+        /// Start after this key, which is the last one of the previous page.
+        #[arg(long, value_name = "KEY")]
+        after: Option<String>,
         #[command(flatten)]
         fence: FenceArgs,
     },
@@ -129,9 +138,10 @@ pub(crate) enum RegisterCommand {
         #[command(flatten)]
         fence: FenceArgs,
     },
-    /// Restore a backup made by `export`. Other registers are kept.
+    /// Restore a backup made by `export`, or an export of etcd or Consul. Other registers are kept.
     ///
-    /// Each line is a JSON object such as {"key":"schema","value":"7"}. The import is not atomic, and assigns
+    /// Each line is a JSON object such as {"key":"schema","value":"7"}. The output of `etcdctl get --prefix
+    /// -w json` and of `consul kv export` is read too. The import writes atomic batches of 65 KiB, and assigns
     /// new versions. It writes nothing if a line is invalid, or the result would exceed the quota.
     Import {
         /// The file, or - for standard input.

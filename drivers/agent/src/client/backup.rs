@@ -1,4 +1,4 @@
-//! Parses the input of `bruit kv import` and `bruit register import`: one JSON object per line.
+//! Parses the input of `bruit kv import` and `bruit register import`: one JSON object per line, or an export of etcd or Consul.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, Cursor, Read};
@@ -12,8 +12,9 @@ use serde_json::Value;
 
 use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
-use crate::base::input;
+use crate::base::input::{self, DOCUMENT_BYTES_MAX};
 use crate::base::label::{abridged, quoted};
+use crate::client::foreign_exports::{ForeignEntry, is_document, parse_document};
 use crate::client::quota::{Quota, Target};
 use crate::protocol::maps::{NewValue, WriteView};
 
@@ -21,8 +22,8 @@ use crate::protocol::maps::{NewValue, WriteView};
 const LINE_BYTES_MAX: u64 = 1 << 20;
 /// The maximum size of the entries that later lines replace. It ends an input that repeats its keys forever.
 const REPLACED_BYTES_MAX: usize = 1 << 30;
-/// The maximum size of a UTF-16 file, which is decoded as a whole.
-const UTF16_BYTES_MAX: u64 = 256 << 20;
+/// This much of an input shows whether it is a whole export of another store.
+const START_BYTES: u64 = 256;
 /// The maximum number of unknown fields that get a warning.
 const WARNINGS_MAX: usize = 8;
 
@@ -47,6 +48,9 @@ pub(super) struct Backup {
     unknown: BTreeMap<String, usize>,
     /// The first line whose value expires at once.
     expired: Option<usize>,
+    /// The keys that had a lease in etcd, and those that had flags in Consul.
+    leased: Vec<String>,
+    flagged: Vec<String>,
     limit: Quota,
     /// The size of `writes`, as counted against the quota.
     pub(super) bytes: usize,
@@ -59,6 +63,8 @@ impl Backup {
             writes: BTreeMap::new(),
             unknown: BTreeMap::new(),
             expired: None,
+            leased: Vec::new(),
+            flagged: Vec::new(),
             limit,
             bytes: 0,
             replaced_bytes: 0,
@@ -93,12 +99,22 @@ impl Backup {
 
     /// Reads a whole backup. Stops at the first invalid line.
     fn read(&mut self, mut input: impl BufRead) -> Result<(), String> {
-        let start = input.fill_buf().map_err(|error| error.to_string())?;
+        let mut start = Vec::new();
+        input.by_ref().take(START_BYTES).read_to_end(&mut start).map_err(|error| error.to_string())?;
+
         // These bytes never occur in UTF-8, so they indicate a UTF-16 byte-order mark.
-        if let [0xfe | 0xff, ..] = start {
-            return self.read_lines(Cursor::new(input::read_text(input, UTF16_BYTES_MAX)?));
+        let is_read_whole =
+            matches!(start[..], [0xfe | 0xff, ..]) || is_document(&String::from_utf8_lossy(&start));
+        let input = Cursor::new(start).chain(input);
+        if !is_read_whole {
+            return self.read_lines(input);
         }
-        self.read_lines(input)
+
+        let text = input::read_text(input, DOCUMENT_BYTES_MAX)?;
+        if is_document(&text) {
+            return parse_document(&text)?.iter().try_for_each(|entry| self.add_foreign(entry));
+        }
+        self.read_lines(Cursor::new(text))
     }
 
     fn read_lines(&mut self, mut input: impl BufRead) -> Result<(), String> {
@@ -118,29 +134,13 @@ impl Backup {
         if line.trim().is_empty() {
             return Ok(());
         }
-        if line.trim_start().starts_with('[') {
-            return Err(format!(
-                "a JSON array is not a backup: write one object per line, such as {EXAMPLE_LINE}; convert text \
-                 values from Consul with jq -c '.[] | {{key, value: (.value | @base64d)}}'"
-            ));
-        }
 
-        let Record { key, value, life_ms, others } = serde_json::from_str(line)
-            .map_err(|error| format!("invalid backup entry: {error}; a valid line is {EXAMPLE_LINE}"))?;
+        let invalid = |error| format!("invalid backup entry: {error}; a valid line is {EXAMPLE_LINE}");
+        let Record { key, value, life_ms, others } = serde_json::from_str(line).map_err(invalid)?;
+        if ForeignEntry::MARKS.iter().any(|mark| others.contains_key(*mark)) {
+            return self.add_foreign(&serde_json::from_str(line).map_err(invalid)?);
+        }
         let value = parse_value(value.ok_or("the value is missing")?)?;
-
-        let len = value.to_vec().ok_or("the value is not hexadecimal")?.len();
-        let bytes = Target::Kv.entry_bytes(&key, Some(&value));
-        let bytes_max = match self.limit.target {
-            Target::Kv => WRITE_BYTES_MAX,
-            Target::Registers => REGISTER_BYTES_MAX,
-        };
-        if key.len() > KEY_BYTES_MAX || bytes > bytes_max {
-            return Err(format!(
-                "key or value too long: the key is {} bytes and the value is {len} bytes",
-                key.len()
-            ));
-        }
 
         // Ignore `version` without a warning: every export contains it, but an import assigns new versions.
         for field in others.into_keys().filter(|field| field != "version") {
@@ -152,11 +152,32 @@ impl Backup {
         if life_ms == Some(0) {
             self.expired.get_or_insert(number);
         }
-        let value = NewValue::Bytes(value);
-        self.insert(WriteView { key, value, ttl_ms: life_ms, expect: None, if_changed: false })
+        self.insert(key, value, life_ms)
     }
 
-    fn insert(&mut self, write: WriteView) -> Result<(), String> {
+    fn add_foreign(&mut self, entry: &ForeignEntry) -> Result<(), String> {
+        let (key, value) = entry.decode()?;
+        self.leased.extend((entry.lease != 0).then(|| key.clone()));
+        self.flagged.extend((entry.flags != 0).then(|| key.clone()));
+
+        let name = abridged(&quoted(&key));
+        self.insert(key, Bytes::of(&value), None).map_err(|error| format!("key {name}: {error}"))
+    }
+
+    fn insert(&mut self, key: String, value: Bytes, ttl_ms: Option<u64>) -> Result<(), String> {
+        let len = value.to_vec().ok_or("the value is not hexadecimal")?.len();
+        let bytes_max = match self.limit.target {
+            Target::Kv => WRITE_BYTES_MAX,
+            Target::Registers => REGISTER_BYTES_MAX,
+        };
+        if key.len() > KEY_BYTES_MAX || Target::Kv.entry_bytes(&key, Some(&value)) > bytes_max {
+            return Err(format!(
+                "key or value too long: the key is {} bytes and the value is {len} bytes",
+                key.len()
+            ));
+        }
+
+        let write = WriteView { key, value: NewValue::Bytes(value), ttl_ms, ..WriteView::default() };
         let Quota { target, bytes: max } = self.limit;
         self.bytes += target.write_bytes(&write);
         let replaced = self.writes.insert(write.key.clone(), write).map_or(0, |old| target.write_bytes(&old));
@@ -176,7 +197,7 @@ impl Backup {
         Ok(())
     }
 
-    /// Returns a warning for each unknown field, and for values that expire at once.
+    /// Returns a warning for each unknown field, for values that expire at once, and for what bruit cannot keep.
     fn warnings(&self) -> impl Iterator<Item = String> {
         let expired = self.expired.map(|line| {
             format!("life_ms is 0 (first in line {line}), which deletes the key; omit it for a value without a TTL")
@@ -188,7 +209,15 @@ impl Backup {
                 abridged(&quoted(field))
             )
         });
-        unknown.chain(expired)
+        let leased = self
+            .leased
+            .iter()
+            .map(|key| format!("key {} had a lease in etcd, and will not expire", quoted(key)));
+        let flagged = self
+            .flagged
+            .iter()
+            .map(|key| format!("key {} had flags in Consul, which are dropped", quoted(key)));
+        unknown.chain(expired).chain(leased).chain(flagged)
     }
 }
 
@@ -275,6 +304,23 @@ mod tests {
     }
 
     #[test]
+    fn exports_of_etcd_and_consul_are_decoded_whole_or_as_lines() {
+        let etcd =
+            r#"{"key":"YS9i","create_revision":2,"mod_revision":2,"version":1,"value":"/wA=","lease":7}"#;
+        let consul = r#"{"key":"a/b","flags":7,"value":"/wA="}"#;
+        let range = format!("\u{feff}{{\r\n  \"header\": {{}},\r\n  \"kvs\": [{etcd}], \"count\": 1}}");
+
+        for (text, lost) in
+            [(etcd, "lease"), (&range, "lease"), (consul, "flags"), (&format!("[\n\t{consul}]"), "flags")]
+        {
+            let backup = read(text).expect("valid");
+            assert_eq!(backup.writes["a/b"].value.bytes(), Some(&Bytes::of(b"\xff\0")), "{text}");
+            std::assert_matches!(&backup.warnings().collect::<Vec<_>>()[..], [warning] if warning.contains(lost));
+        }
+        assert!(read(r#"{"header":{"revision":1}}"#).expect("an empty range").writes.is_empty());
+    }
+
+    #[test]
     fn unknown_field_gets_one_warning() {
         let backup = read(&"\n{\"key\":\"k\",\"value\":\"v\",\"ttl_ms\":1}".repeat(3)).expect("valid");
         let warnings: Vec<_> = backup.warnings().collect();
@@ -287,7 +333,10 @@ mod tests {
             ("\n{\"key\":\"k\"}", "line 2: the value is missing"),
             ("{\"key\":\"k\",\"value\":1}", "must be a string"),
             ("{", EXAMPLE_LINE),
-            ("[\n{}]", "line 1: a JSON array is not a backup"),
+            (r#"[{"key":"k","value":"text"}]"#, "missing field `flags`"),
+            (r#"{"key":"/w==","mod_revision":2}"#, "not UTF-8"),
+            (r#"{"header":{},"kvs":[],"more":true}"#, "--limit"),
+            ("[\n{}]", "not the output of `consul kv export`"),
         ] {
             assert!(read(text).is_err_and(|error| error.contains(reason)), "{text}");
         }
@@ -304,6 +353,7 @@ mod tests {
             value: NewValue::Bytes(Bytes::of(&vec![b'x'; len])),
             ttl_ms: None,
             expect: None,
+            ..WriteView::default()
         };
         let batches = batches([1, 60_000, 6_000, 65_000].map(write).into());
         assert_eq!(batches.iter().map(Vec::len).collect::<Vec<_>>(), [2, 1, 1]);

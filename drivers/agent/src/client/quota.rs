@@ -105,6 +105,7 @@ mod tests {
             ttl_ms: None,
             expect: None,
             if_changed: false,
+            ..WriteView::default()
         };
         let quota = Quota { target: Target::Registers, bytes: Target::Registers.write_bytes(&write("data")) };
         let fits = |other| quota.plan(vec![write("data"), write(other)], std::iter::empty()).is_ok();

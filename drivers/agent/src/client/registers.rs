@@ -6,22 +6,19 @@ mod write;
 
 use std::path::{Path, PathBuf};
 
-use bruit::core::limits::{
-    REGISTER_BYTES_MAX, REGISTER_REQUESTS_MAX, REGISTERS_QUOTA_MAX, REGISTERS_RESERVE_BYTES,
-};
+use bruit::core::limits::{REGISTER_BYTES_MAX, REGISTERS_QUOTA_MAX, REGISTERS_RESERVE_BYTES};
 use bruit::data::RegisterRequest;
-use serde_json::json;
 
 use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
 use crate::base::input;
-use crate::base::label::{key_count, quoted};
+use crate::base::label::quoted;
 use crate::base::output::{print, print_raw, warn};
 use crate::cli::RegisterCommand;
 use crate::client::backup::Backup;
 use crate::client::connection::{Agent, connect};
 use crate::client::follow;
-use crate::client::kv::{print_imported, print_value, require_prefix, unexpected_reply};
+use crate::client::kv::{print_imported, print_value, unexpected_reply};
 use crate::client::quota::{Quota, Target};
 use crate::client::text::text;
 use crate::client::writes::{expected_version, payload};
@@ -45,7 +42,7 @@ pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: boo
             expect: expected_version(*if_version, *if_absent),
         },
         RegisterCommand::Delete { key, prefix: true, fence, .. } => {
-            return delete_prefix(key, read_fence(*fence)?.as_ref(), control, json);
+            Request::RegisterWrite { writes: vec![write::delete_prefix(key)?], fence: read_fence(*fence)? }
         }
         RegisterCommand::Delete { key, if_version, prefix: false, fence } => Request::RegisterDelete {
             key: key.clone(),
@@ -55,11 +52,12 @@ pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: boo
         RegisterCommand::Write(args) => {
             Request::RegisterWrite { writes: write::writes(args)?, fence: read_fence(args.fence)? }
         }
-        RegisterCommand::List { prefix, limit, fence } => Request::RegisterList {
+        RegisterCommand::List { prefix, limit, after, fence } => Request::RegisterList {
             prefix: prefix.clone(),
             fence: read_fence(*fence)?,
             inspect: false,
             limit: *limit,
+            after: after.clone(),
         },
         RegisterCommand::Watch { prefix, changes } => {
             let stream = connect(control)?;
@@ -76,6 +74,7 @@ pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: boo
             fence: read_fence(*fence)?,
             inspect: true,
             limit: None,
+            after: None,
         },
         RegisterCommand::Status | RegisterCommand::Recover { yes: false, .. } => Request::RegisterStatus {},
         RegisterCommand::Recover { from, empty, yes: true } => {
@@ -128,38 +127,10 @@ pub(super) fn list(
         fence: fence.cloned(),
         inspect: true,
         limit: None,
+        after: None,
     };
     let Reply::Registers(registers) = session.request(&request)? else { return Err(unexpected_reply()) };
     Ok(registers)
-}
-
-/// Deletes the registers that have the prefix when the command starts.
-fn delete_prefix(
-    prefix: &str,
-    fence: Option<&FenceView>,
-    control: Option<PathBuf>,
-    json: bool,
-) -> Result<(), Failure> {
-    require_prefix(prefix)?;
-    let session = Session::open(control)?;
-
-    let mut deleted = 0;
-    for RegisterView { key, .. } in list(&session, prefix, fence)? {
-        let request = Request::RegisterDelete { key, expect: None, fence: fence.cloned() };
-        session.request(&request).map_err(|failure| partial_failure(&failure, deleted, "deleted"))?;
-        deleted += 1;
-    }
-
-    if json {
-        print(json!({ "registers_deleted": { "keys": deleted } }));
-    } else {
-        print(format_args!("deleted    {}", key_count(deleted)));
-    }
-    Ok(())
-}
-
-fn partial_failure(failure: &Failure, done: usize, verb: &str) -> Failure {
-    Failure::Exit(failure.code(), format!("failed after at least {done} keys were {verb}: {failure}"))
 }
 
 /// Restores a backup in the format of `bruit register export`.
@@ -170,24 +141,32 @@ fn import(
     control: Option<PathBuf>,
     json: bool,
 ) -> Result<(), Failure> {
-    let writes = read_backup(file, if_absent.then_some(""))?;
+    let mut writes = read_backup(file, if_absent.then_some(""))?;
     let session = Session::open(control)?;
 
     // The list comes first, because it waits for a leader.
     let stored = list(&session, "", fence)?;
+    let count = writes.len();
+    writes
+        .retain(|write| !if_absent || stored.binary_search_by(|stored| stored.key.cmp(&write.key)).is_err());
+    let mut kept = count - writes.len();
+
     let stored = stored.iter().map(|register| (register.key.as_str(), Some(&register.value)));
     let phases = leader_quota(&session)?.plan(writes, stored)?;
 
-    // The writes of a batch run in any order, so a batch must not span both phases.
     let mut written = 0;
-    let mut kept = 0;
     for batch in phases.iter().flat_map(|phase| batches(phase)) {
         let entries = batch
             .iter()
             .filter_map(|write| Some((write.key.clone(), write.value.bytes()?.clone())))
             .collect();
         let reply = session.request(&Request::RegisterImport { entries, if_absent, fence: fence.cloned() });
-        let reply = reply.map_err(|failure| partial_failure(&failure, written, "written"))?;
+        let reply = reply.map_err(|failure| {
+            Failure::Exit(
+                failure.code(),
+                format!("failed after at least {written} keys were written: {failure}"),
+            )
+        })?;
 
         let Reply::RegistersImported { kept: skipped } = reply else { return Err(unexpected_reply()) };
         written += batch.len() - skipped;
@@ -198,16 +177,15 @@ fn import(
     Ok(())
 }
 
-/// Divides the writes into batches that each fit a request, and finish within one timeout.
+/// Divides the writes into batches that each fit one atomic write.
 fn batches(writes: &[WriteView]) -> impl Iterator<Item = &[WriteView]> {
-    let bytes = |write: &WriteView| {
-        write.key.len() + write.value.bytes().and_then(Bytes::to_vec).map_or(0, |value| value.len())
-    };
+    // A write counts its keys as the KV store does.
+    let bytes = |write: &WriteView| Target::Kv.write_bytes(write);
     let mut rest = writes;
 
     std::iter::from_fn(move || {
         let mut total = 0;
-        let fitting = rest.iter().take(REGISTER_REQUESTS_MAX).take_while(|write| {
+        let fitting = rest.iter().take_while(|write| {
             total += bytes(write);
             total <= REGISTER_BYTES_MAX
         });

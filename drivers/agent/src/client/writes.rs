@@ -31,11 +31,18 @@ pub(crate) fn put_write(put: &PutArgs) -> Result<WriteView, Failure> {
     let PutArgs { key, value, ttl, if_version, if_absent, if_changed } = put;
     let expect = expected_version(*if_version, *if_absent);
     let value = NewValue::Bytes(Bytes::of(&payload("value", value)?));
-    Ok(WriteView { key: key.clone(), value, ttl_ms: ttl.map(millis), expect, if_changed: *if_changed })
+    Ok(WriteView {
+        key: key.clone(),
+        value,
+        ttl_ms: ttl.map(millis),
+        expect,
+        if_changed: *if_changed,
+        ..WriteView::default()
+    })
 }
 
 /// The write that deletes a key.
 pub(crate) fn delete_write(key: &str, if_version: Option<Version>) -> WriteView {
     let expect = if_version.map(|version| version.to_string());
-    WriteView { key: key.to_owned(), value: NewValue::Null, ttl_ms: None, expect, if_changed: false }
+    WriteView { key: key.to_owned(), value: NewValue::Null, expect, ..WriteView::default() }
 }

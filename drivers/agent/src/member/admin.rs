@@ -171,9 +171,11 @@ impl RequestHandler {
     pub(super) fn register_status(&self) -> Reply {
         let state = self.bruit.registers().state();
         let report = self.bruit.admin().within(REPORT_TIMEOUT).register_status().ok();
+        let usage =
+            report.as_ref().and_then(|_| self.bruit.admin().within(REPORT_TIMEOUT).register_usage().ok());
         let keys = report.as_ref().map(|report| self.key_counts(report)).unwrap_or_default();
         Reply::RegisterStatus(
-            self.bruit.read(|node| RegisterStatusView::new(node, &state, report.as_ref(), &keys)),
+            self.bruit.read(|node| RegisterStatusView::new(node, &state, (report.as_ref(), usage), &keys)),
         )
     }
 

@@ -225,8 +225,8 @@ impl RequestHandler {
             Request::RegisterDelete { key, expect, fence } => {
                 self.register_write(RegisterRequest::delete(key), expect.as_deref(), fence)
             }
-            Request::RegisterList { prefix, fence, inspect, limit } => {
-                self.register_list(list_request(prefix, inspect, limit), fence)
+            Request::RegisterList { prefix, fence, inspect, limit, after } => {
+                self.register_list(list_request(prefix, inspect, limit, after), fence)
             }
             Request::RegisterWrite { writes, fence } => {
                 self.register_write(write_request(writes)?, None, fence)

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bruit::core::kv::{Change, Entry};
 use bruit::core::store::Value;
 use bruit::core::{Expect, MemberState, Node, NodeId, Write};
+use bruit::data::WriteKind;
 use serde::{Deserialize, Serialize};
 
 use crate::base::bytes::Bytes;
@@ -111,7 +112,7 @@ impl From<NewValue> for Option<Bytes> {
 }
 
 /// A client's request to write one key.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WriteView {
     pub(crate) key: String,
@@ -123,18 +124,42 @@ pub(crate) struct WriteView {
     /// Whether to skip the write if it changes nothing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) if_changed: bool,
+    /// Whether the write only checks its condition. This field and the next ones apply only to the registers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) check: bool,
+    /// Whether the key stands for all keys that start with it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) prefix: bool,
+    /// The number of keys that a checked prefix must have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) count: Option<u32>,
 }
 
 impl WriteView {
     /// Refuses a write that would delete its key only because the field `value` is missing.
     pub(crate) fn require_value(&self) -> Result<(), Refusal> {
-        if self.value != NewValue::Omitted {
+        if self.value != NewValue::Omitted || self.check {
             return Ok(());
         }
         Err(Refusal::invalid(format!(
             r#"missing value for {}: send "value":null to delete the key, or send its value again to keep it"#,
             quoted(&self.key)
         )))
+    }
+
+    fn kind(&self) -> Result<WriteKind, Refusal> {
+        Ok(match (self.check, self.prefix, self.count) {
+            (false, false, None) => WriteKind::Change,
+            (true, false, None) => WriteKind::Check,
+            (false, true, None) => WriteKind::DeletePrefix,
+            (true, true, Some(count)) => WriteKind::CheckPrefix(count),
+            _ => {
+                let key = quoted(&self.key);
+                return Err(Refusal::invalid(format!(
+                    "invalid write of {key}: count belongs to each check of a prefix"
+                )));
+            }
+        })
     }
 
     pub(crate) fn write(self) -> Result<Write, Refusal> {
@@ -156,7 +181,9 @@ impl WriteView {
         let value = self.value.bytes().map(|value| value.to_vec().ok_or("the value is not hexadecimal"));
         let expect = parse_expect(self.expect.as_deref())?;
 
-        let mut write = Write::delete(self.key).expect(expect);
+        let kind = self.kind()?;
+        let mut write = Write::delete(self.key.as_str()).expect(expect);
+        write.kind = kind;
         write.value = value.transpose().map_err(Refusal::invalid)?;
         write.ttl = self.ttl_ms.map(Duration::from_millis);
         Ok(write)

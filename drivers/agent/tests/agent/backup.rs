@@ -33,7 +33,7 @@ fn every_exported_key_can_be_imported_and_deleted() {
 
         assert_outcome(&agent.cli(&[store, "delete", "", "--prefix"]), 3, "the key is empty");
         agent.cli_ok(&[store, "delete", ""]);
-        assert_outcome(&agent.cli(&[store, "delete", "\u{1}", "--prefix"]), 0, "1 key");
+        assert_outcome(&agent.cli(&[store, "delete", "\u{1}", "--prefix"]), 0, "deleted");
         assert_eq!(agent.cli_ok(&[store, "export"]).lines().count(), 2);
     }
 }

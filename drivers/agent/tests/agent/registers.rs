@@ -335,3 +335,23 @@ fn watch_prints_whole_snapshots_or_only_their_changes() {
         line["register_changes"]["deleted"] == json!(["c/a"]) && line["register_changes"]["put"] == json!([])
     });
 }
+
+#[test]
+fn write_checks_other_keys_and_replaces_an_exported_prefix() {
+    let (dir, agent) = dev_agent();
+    let run = |args: &str, code, text| assert_outcome(&register(&agent, args), code, text);
+    run("write --put a/1 x --put a/2 x --put schema 1", 0, "");
+    run("write --put b x --if-absent schema", 1, "schema");
+
+    let file = dir.path().join("a.jsonl");
+    fs::write(&file, register(&agent, "export a/").stdout).expect("written");
+    let replace =
+        format!("write --delete-prefix a/ --put a/3 x --put a/4 x --if-exported a/ {}", file.display());
+    run(&replace, 0, "");
+    run(&replace, 1, "have changed since their list");
+
+    let page: Value =
+        serde_json::from_slice(&register(&agent, "list --after a/3 --limit 2 --json").stdout).expect("JSON");
+    assert_eq!([&page["registers"][0]["key"], &page["registers"][1]["key"]], ["a/4", "schema"]);
+    run("status", 0, "size       3 keys");
+}

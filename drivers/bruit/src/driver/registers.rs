@@ -44,10 +44,8 @@ impl Driver {
             return RegisterCall::failed(ErrorKind::Rejected(rejected).into());
         }
 
-        for (key, ..) in request.changes() {
-            if self.callers.registers.updates.get(key).is_some() {
-                self.change_turns(&key.into(), out, |turns, _| turns.close_abandoned());
-            }
+        for key in self.callers.registers.updates.keys_changed_by(&request) {
+            self.change_turns(&key, out, |turns, _| turns.close_abandoned());
         }
 
         let (sender, call) = RegisterCall::channel();
@@ -235,16 +233,15 @@ impl Driver {
         let recently = now - self.register_timeout() / SERVED_RECENTLY_DIVISOR;
         let is_served = self.callers.registers.served_at.is_some_and(|served_at| served_at >= recently);
 
-        self.unavailable_error(match self.stalled_register_state() {
-            RegisterState::LeaderSilent(leader) if is_served => {
-                if self.node.registers().is_leader_full(now) {
-                    RegisterState::Overloaded(leader)
-                } else {
-                    queue
-                }
-            }
-            state => state,
-        })
+        let mut state = self.stalled_register_state();
+        if is_served && let RegisterState::LeaderSilent(leader) = state {
+            state = if self.node.registers().is_leader_full(now) {
+                RegisterState::Overloaded(leader)
+            } else {
+                queue
+            };
+        }
+        self.unavailable_error(state)
     }
 
     fn unavailable_error(&self, state: RegisterState) -> RegisterError {

@@ -4,9 +4,11 @@
 //! [turns](super::update_turns). This file keeps the turns of all keys, and their timers.
 
 use std::collections::VecDeque;
+use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 use bruit_core::Time;
+use bruit_core::registers::RegisterRequest;
 use bruit_core::sorted::{SortedMap, SortedSet};
 
 use super::update_batch::UpdateId;
@@ -31,6 +33,17 @@ impl Updates {
 
     pub(super) fn get(&self, key: &str) -> Option<&Turns> {
         self.by_key.get(key)
+    }
+
+    /// Returns the keys with updates that a request sets or deletes.
+    pub(super) fn keys_changed_by(&self, request: &RegisterRequest) -> Vec<Arc<str>> {
+        let single =
+            request.changes().filter(|(key, ..)| self.by_key.contains_key(*key)).map(|(key, ..)| key.into());
+        let with_prefix = |prefix| {
+            let later = self.by_key.range::<str, _>((Included(prefix), Unbounded)).map(|(key, _)| key);
+            later.take_while(move |key| key.starts_with(prefix)).cloned()
+        };
+        single.chain(request.deleted_prefixes().flat_map(with_prefix)).collect()
     }
 
     /// Passes an input to the turns of a key, and then lets them continue.

@@ -35,12 +35,19 @@ impl RegisterError {
     pub(crate) fn of_request(kind: RegisterErrorKind, id: RequestId, node: &Node) -> Self {
         let is_conflict = matches!(kind, RegisterErrorKind::Conflict { .. });
         let error = Self::with_member_names(kind, node);
-        let Some(key) = is_conflict.then(|| node.registers().failed_key(id)).flatten() else { return error };
-        Self { message: format!("{error} (key {})", quoted(key)), failed_key: Some(key.into()), ..error }
+        let failed = is_conflict.then(|| node.registers().failed_condition(id)).flatten();
+        let Some((key, write)) = failed else { return error };
+
+        let message = if write.is_prefix() {
+            format!("conflict: the registers with the prefix {} have changed since their list", quoted(key))
+        } else {
+            format!("{error} (key {})", quoted(key))
+        };
+        Self { message, failed_key: Some(key.into()), ..error }
     }
 
-    /// Returns the key whose condition has failed in a `write` of several registers. If several have, it is the
-    /// lowest one.
+    /// Returns the key or the prefix whose condition has failed in a `write` of several registers. If several
+    /// keys have, it is the lowest one.
     #[must_use]
     pub fn failed_key(&self) -> Option<&str> {
         self.failed_key.as_deref()

@@ -152,6 +152,21 @@ macro_rules! admin_methods {
             Ok(report)
         }
 
+        /// Returns how full the registers are, according to the leader.
+        ///
+        /// # Errors
+        ///
+        /// Fails if the leader does not respond in time, or runs 0.2.0.
+        pub $($async)? fn register_usage(
+            &self,
+        ) -> Result<bruit_core::admin::RegisterUsage, bruit_core::admin::AdminError> {
+            let call = self.client.start(bruit_core::admin::AdminOp::RegisterUsage);
+            let bruit_core::admin::AdminResponse::RegisterUsage(usage) = wait(call)$(.$await)?? else {
+                return Err(bruit_core::admin::AdminError::Unknown);
+            };
+            Ok(usage)
+        }
+
         /// Makes the registers serve again after a majority of their copies is permanently lost, and returns the
         /// number of keys. **Acknowledged writes may be lost.** All voters must be running.
         ///

@@ -1,5 +1,6 @@
 //! The async handle to the registers.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,11 +13,14 @@ use bruit_core::registers::{
 };
 use bruit_core::{Expect, Version};
 use futures_core::Stream;
+use serde::de::DeserializeOwned;
 use tokio::task::coop::cooperative;
 
 use crate::base::oneshot::Call;
 use crate::base::waiters::Waiter;
+use crate::error::ValueError;
 use crate::error::register::{RegisterCall, RegisterError};
+use crate::handle::json_values::JsonValues;
 use crate::handle::registers::{RegisterClient, WatchCursor, WatchUse};
 use crate::tokio::wake::{TaskWakeUp, poll};
 
@@ -80,6 +84,22 @@ impl RegisterWatch {
     /// Waits for the next item. Returns `None` once the node has stopped. This method is cancel safe.
     pub async fn next(&mut self) -> Option<Result<RegisterSnapshot, RegisterError>> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+}
+
+/// A watch whose registers are deserialised from JSON, returned by [`Registers::watch_json`].
+///
+/// An error means that the last values may be stale, or that a register is not valid for `T`. The watch continues.
+#[derive(Debug)]
+pub struct JsonWatch<T> {
+    watch: RegisterWatch,
+    values: JsonValues<T>,
+}
+
+impl<T: DeserializeOwned> JsonWatch<T> {
+    /// Waits for the next values. Returns `None` once the node has stopped. This method is cancel safe.
+    pub async fn next(&mut self) -> Option<Result<&BTreeMap<String, T>, ValueError>> {
+        self.watch.next().await.map(|item| self.values.update(item))
     }
 }
 

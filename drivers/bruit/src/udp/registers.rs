@@ -1,5 +1,6 @@
 //! The blocking handle to the registers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,9 +9,12 @@ use bruit_core::registers::{
     RegisterState,
 };
 use bruit_core::{Expect, Version};
+use serde::de::DeserializeOwned;
 
 use crate::base::oneshot::Call;
+use crate::error::ValueError;
 use crate::error::register::{RegisterCall, RegisterError};
+use crate::handle::json_values::JsonValues;
 use crate::handle::registers::{RegisterClient, WatchCursor, WatchUse};
 use crate::udp::wake::{self, ThreadWakeUp};
 
@@ -89,6 +93,28 @@ impl RegisterWatch {
                 return item;
             }
         }
+    }
+}
+
+/// A watch whose registers are deserialised from JSON, returned by [`Registers::watch_json`].
+///
+/// An error means that the last values may be stale, or that a register is not valid for `T`. The watch continues.
+#[derive(Debug)]
+pub struct JsonWatch<T> {
+    watch: RegisterWatch,
+    values: JsonValues<T>,
+}
+
+impl<T: DeserializeOwned> JsonWatch<T> {
+    /// Waits for the next values. Returns `None` once the node has stopped.
+    #[expect(clippy::should_implement_trait, reason = "the values are borrowed from the watch")]
+    pub fn next(&mut self) -> Option<Result<&BTreeMap<String, T>, ValueError>> {
+        self.next_within(Duration::MAX)
+    }
+
+    /// Waits up to `within` for the next values. Returns `None` on timeout, and once the node has stopped.
+    pub fn next_within(&mut self, within: Duration) -> Option<Result<&BTreeMap<String, T>, ValueError>> {
+        self.watch.next_within(within).map(|item| self.values.update(item))
     }
 }
 

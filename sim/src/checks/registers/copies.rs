@@ -41,6 +41,7 @@ pub(crate) struct KeptCopies {
     submitted: Option<Command>,
     pending: SortedMap<(Index, RequestId), String>,
     written_keys: SortedSet<String>,
+    deleted_prefixes: SortedSet<String>,
     /// The hashes of all long values.
     written_values: SortedSet<u64>,
     writes: SortedMap<String, SoleWrite>,
@@ -62,6 +63,10 @@ fn is_archived(node: Index, value: &[u8], cx: &CheckContext<'_>) -> bool {
 
 impl KeptCopies {
     fn on_accepted(&mut self, node: Index, id: RequestId, request: &RegisterRequest) {
+        for prefix in request.deleted_prefixes() {
+            self.writes.retain(|key, _| !key.starts_with(prefix));
+            self.deleted_prefixes.insert(prefix.to_owned());
+        }
         for (key, value, _) in request.changes() {
             self.on_write(node, id, key.to_owned(), value.unwrap_or_default().to_vec());
         }
@@ -71,7 +76,11 @@ impl KeptCopies {
         // A short value, or one that another key has too, could be on a disk that never had this write.
         let is_recognisable = value.len() >= HEADER_BYTES && self.written_values.insert(hash_bytes(&value));
         self.writes.retain(|other, write| *other != key && write.value != value);
-        if self.written_keys.insert(key.clone()) && is_recognisable && self.writes.len() < TRACKED_WRITES_MAX
+        let may_be_deleted = self.deleted_prefixes.iter().any(|prefix| key.starts_with(prefix));
+        if self.written_keys.insert(key.clone())
+            && !may_be_deleted
+            && is_recognisable
+            && self.writes.len() < TRACKED_WRITES_MAX
         {
             self.pending.insert((node, id), key.clone());
             self.writes.insert(key, SoleWrite { value, ..SoleWrite::default() });

@@ -9,9 +9,9 @@
 
 use core::ops::Bound::{Excluded, Unbounded};
 
-use bruit_core::registers::{Fence, RegisterError, RegisterOp, RegisterRequest, RegisterResponse};
+use bruit_core::registers::{Fence, RegisterError, RegisterRequest, RegisterResponse};
 use bruit_core::sorted::{SortedMap, SortedSet};
-use bruit_core::{Expect, Version};
+use bruit_core::{Expect, Version, Write, WriteKind};
 
 use super::grants::Grants;
 use super::operation::{Completion, EventNumber, Operation};
@@ -276,6 +276,9 @@ impl<'a> History<'a> {
                 for (key, _, expect) in operation.request.changes() {
                     self.check_condition(&self.keys[key], expect, *version, operation.settled)?;
                 }
+                for write in operation.request.writes() {
+                    self.check_unchanged_keys(write, *version, operation.settled)?;
+                }
                 Ok(*version)
             }
             None => self.place_read(operation, self.results[&index], earliest),
@@ -300,6 +303,29 @@ impl<'a> History<'a> {
         if holds { Ok(()) } else { Err(format!("its condition did not hold after the write at {previous}")) }
     }
 
+    /// Checks a condition on keys that its write does not change. A prefix may have had no later register than those
+    /// of its list.
+    fn check_unchanged_keys(
+        &self,
+        write: &Write,
+        version: Version,
+        settled: EventNumber,
+    ) -> Result<(), String> {
+        if let (WriteKind::Check, Some(key)) = (write.kind, self.keys.get(write.key.as_str())) {
+            return self.check_condition(key, write.expect, version, settled);
+        }
+        let WriteKind::CheckPrefix(_) = write.kind else { return Ok(()) };
+
+        let latest = if let Expect::Version(latest) = write.expect { latest } else { START };
+        let later = self.keys.range(write.key.as_str()..);
+        for (_, key) in later.take_while(|(name, _)| name.starts_with(&write.key)) {
+            if key.writes.range(..version).next_back().is_some_and(|(previous, _)| *previous > latest) {
+                self.check_condition(key, Expect::Nothing, version, settled)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the earliest position that explains the result of a request that wrote no value.
     fn place_read(
         &self,
@@ -319,10 +345,10 @@ impl<'a> History<'a> {
                 if !rows.is_sorted_by(|a, b| a.0 < b.0) || rows.iter().any(|(row, _)| !row.starts_with(key)) {
                     return Err("its keys are out of order, or lack the prefix".into());
                 }
-                let limit =
-                    if let RegisterOp::ListFirst(count) = request.op { count as usize } else { usize::MAX };
-                if rows.len() > limit {
-                    return Err("it exceeds its limit".into());
+                let (after, limit) = request.page();
+                if rows.len() > limit || rows.first().is_some_and(|(first, _)| Some(first.as_str()) <= after)
+                {
+                    return Err("it exceeds its limit, or starts too early".into());
                 }
 
                 // A full list says nothing about the keys after its last row.
@@ -332,7 +358,8 @@ impl<'a> History<'a> {
                 let with_prefix = self
                     .keys
                     .range(key..)
-                    .take_while(|(other, _)| other.starts_with(key) && is_covered(other));
+                    .take_while(|(other, _)| other.starts_with(key) && is_covered(other))
+                    .filter(|(other, _)| Some(**other) > after);
                 seen.extend(with_prefix.map(|(other, _)| (*other, None)));
                 seen.extend(rows.iter().map(|(row, register)| (row.as_str(), Some(register.version))));
             }

@@ -4,7 +4,7 @@
 use bruit_core::limits::FENCES_MAX;
 use bruit_core::registers::{RegisterError, RegisterOp, RegisterRequest, RegisterResponse, RequestId};
 use bruit_core::sorted::{SortedMap, SortedSet};
-use bruit_core::{Answer, Command, Expect, Node, Notice};
+use bruit_core::{Answer, Command, Expect, Node, Notice, Version, Write, WriteKind};
 
 use super::data_loss::{DataLoss, forks_table};
 use super::grants::Grants;
@@ -99,7 +99,9 @@ impl Linearizable {
 
         // A timed write may be repeated after its result, and holds up only the requests that concern its keys.
         let concerns = |key: &str| match &request.op {
-            RegisterOp::Write(writes) => writes.iter().any(|write| write.key == key),
+            RegisterOp::Write(writes) => writes
+                .iter()
+                .any(|write| write.key == key || write.kind.is_prefix() && key.starts_with(&write.key)),
             _ => key == request.key || request.is_list() && key.starts_with(&request.key),
         };
         let must_follow = |unknown: &usize| {
@@ -127,10 +129,10 @@ impl Linearizable {
     fn on_result(&mut self, node: Index, id: RequestId, result: &RegisterResult, cx: &CheckContext<'_>) {
         let Some(index) = self.pending.remove(&(node, id)) else { return };
         if let Err(RegisterError::Conflict { version }) = result {
-            let failed_key = cx.node(node).and_then(|node| node.registers().failed_key(id));
+            let failed = cx.node(node).and_then(|node| node.registers().failed_condition(id));
             narrow_to_conflict(
                 &mut self.operations[index].request,
-                failed_key,
+                failed,
                 version.map_or(Expect::Nothing, Expect::Version),
             );
         }
@@ -183,6 +185,7 @@ impl Linearizable {
             operation.completion.take_if(|completion| completion.event >= end);
             operation.settled = EventNumber::MAX;
         }
+        expand_deleted_prefixes(&mut operations);
         operations
     }
 
@@ -226,12 +229,31 @@ impl Linearizable {
     }
 }
 
+/// Replaces each deletion of a prefix with one of every key under it that the run has written.
+fn expand_deleted_prefixes(operations: &mut [Operation]) {
+    let changes = operations.iter().flat_map(|operation| operation.request.changes());
+    let keys: SortedSet<String> = changes.map(|(key, ..)| key.to_owned()).collect();
+
+    for Operation { request, .. } in operations {
+        let is_deleted = |key: &&String| request.deleted_prefixes().any(|prefix| key.starts_with(prefix));
+        let deletes: Vec<Write> = keys.iter().filter(is_deleted).map(Write::delete).collect();
+        if let RegisterOp::Write(writes) = &mut request.op {
+            writes.splice(..0, deletes);
+        }
+    }
+}
+
 /// Replaces a write of several registers, which has changed nothing, with a delete that has its failed condition.
-fn narrow_to_conflict(request: &mut RegisterRequest, failed_key: Option<&str>, actual: Expect) {
+///
+/// A failed check of a prefix names no key, so it becomes a conflict on one that has no value.
+fn narrow_to_conflict(request: &mut RegisterRequest, named: Option<(&str, WriteKind)>, actual: Expect) {
     let RegisterOp::Write(writes) = &request.op else { return };
-    let candidates = writes.iter().filter(|write| failed_key.is_none_or(|key| key == write.key));
+    let candidates =
+        writes.iter().filter(|write| named.is_none_or(|named| named == (&write.key, write.kind)));
     let failed = candidates.max_by_key(|write| ![Expect::Anything, actual].contains(&write.expect));
     let failed = failed.expect("a conflict names a key of its write");
+    let unused = Write::delete("\0").expect(Expect::Version(Version::default()));
+    let failed = if failed.kind.is_prefix() { &unused } else { failed };
 
     let fence = request.fence;
     *request = RegisterRequest::delete(&failed.key).expect(failed.expect);
@@ -314,7 +336,6 @@ impl Check<CheckContext<'_>> for Linearizable {
 mod tests {
     use core::time::Duration;
 
-    use bruit_core::Write;
     use bruit_core::locks::LockState;
     use bruit_core::registers::{Fence, Recovery, RegisterSnapshot, RegisterState};
 
@@ -376,6 +397,23 @@ mod tests {
         after(&snapshot("c", 3)).assert_passes();
         after(&Notice::RegistersChanged { prefix: "k".into(), result: Err(RegisterError::Unknown) })
             .assert_passes();
+    }
+
+    #[test]
+    fn ignored_check_or_surviving_key_of_a_deleted_prefix_is_detected() {
+        let after = |write: Write| {
+            let mut history = history();
+            history.calls(0, RegisterRequest::write([write, Write::put("x", "")]), written(2));
+            history
+        };
+        after(Write::check("k", Expect::Version(version(1)))).ends().assert_passes();
+        after(Write::check("k", Expect::Nothing)).ends().assert_violation("did not hold");
+        after(Write::check_prefix("", core::iter::empty::<((), _)>()))
+            .ends()
+            .assert_violation("did not hold");
+
+        after(Write::delete_prefix("")).calls(1, get(), ABSENT).ends().assert_passes();
+        after(Write::delete_prefix("")).calls(1, get(), value("a", 1)).ends().assert_violation("misses");
     }
 
     #[test]

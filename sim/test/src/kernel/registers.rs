@@ -1,7 +1,9 @@
 //! Simulates the applications that use registers, and the operator who recovers them.
 
+use std::collections::BTreeMap;
+
 use bruit_core::registers::{Recovery, RegisterOp, RegisterRequest, RegisterState};
-use bruit_core::{Command, Node, NodeId, Phase, Write};
+use bruit_core::{Command, Expect, Node, NodeId, Phase, Write};
 
 use super::check::Violation;
 use super::op::RegisterAction;
@@ -18,14 +20,24 @@ impl<P: Process> Sim<P> {
         key: String,
         bytes: u32,
     ) -> RegisterRequest {
+        let first: String = key.chars().take(1).collect();
         match action {
             RegisterAction::Get => RegisterRequest::get(key),
             RegisterAction::Put => RegisterRequest::put(key, self.generate_payload(node, bytes as usize)),
             RegisterAction::Delete => RegisterRequest::delete(key),
             RegisterAction::List => RegisterRequest::list(key),
             RegisterAction::ListFirst => RegisterRequest::list_first(key, 2),
+            RegisterAction::ListAfter => RegisterRequest::list_after(first, key, 2),
+            RegisterAction::Replace => {
+                let put = Write::put(&key, self.generate_payload(node, bytes as usize));
+                RegisterRequest::write([Write::check(first, Expect::Nothing), Write::delete_prefix(key), put])
+            }
+            RegisterAction::Create => {
+                let put = Write::put(&key, self.generate_payload(node, bytes as usize));
+                RegisterRequest::write([Write::check_prefix(key, &BTreeMap::<String, _>::new()), put])
+            }
             RegisterAction::Write => {
-                let mut shared = Write::delete(key.chars().take(1).collect::<String>());
+                let mut shared = Write::delete(first);
                 shared.value = (!self.serial.is_multiple_of(3)).then(|| self.generate_payload(node, 0));
                 RegisterRequest::write([shared, Write::put(key, self.generate_payload(node, bytes as usize))])
             }

@@ -109,7 +109,13 @@ fn write(context: &Context, agent: AgentId, fence: &Value, number: u64) -> io::R
     let value = CounterValue { number, write: NEXT_WRITE.fetch_add(1, Ordering::Relaxed) };
     let text = format!("{number} {}", value.write);
     let request = if has_copy(value) {
-        let writes = json!([{"key": NAME, "value": {"text": text}}, {"key": COPY, "value": {"text": format!("{text:COPY_PADDING$}")}}]);
+        // If the deletion of the prefix were visible on its own, the counter would start again.
+        let writes = json!([
+            {"key": NAME, "prefix": true, "value": null},
+            {"key": "absent", "check": true, "expect": ""},
+            {"key": NAME, "value": {"text": text}},
+            {"key": COPY, "value": {"text": format!("{text:COPY_PADDING$}")}},
+        ]);
         json!({"do": "register_write", "writes": writes, "fence": fence})
     } else {
         json!({"do": "register_put", "key": NAME, "value": {"text": text}, "fence": fence})

@@ -57,6 +57,35 @@ fn both_handles_watch_atomic_writes() {
 }
 
 #[test]
+fn both_handles_watch_json_and_continue_after_an_invalid_value() {
+    let nodes = cluster();
+    let (voter, member, runtime) = handles(&nodes);
+    let registers = voter.registers();
+    registers.write([Write::put_json("n/a", &1).expect("encoded")]).expect("written");
+
+    let (mut blocking, mut stream) =
+        (registers.watch_json::<u32>("n/"), member.registers().watch_json::<u32>("n/"));
+    let mut assert_next = |expected: &str| {
+        for item in [blocking.next(), runtime.block_on(stream.next())] {
+            let text =
+                item.expect("runs").map_or_else(|error| error.to_string(), |values| format!("{values:?}"));
+            assert!(text.contains(expected), "{text}");
+        }
+    };
+    assert_next(r#"{"n/a": 1}"#);
+
+    registers.write([Write::put("n/b", "2"), Write::put("n/c", "text")]).expect("written");
+    assert_next("n/c");
+    registers.write([Write::delete("n/a"), Write::put("n/c", "3")]).expect("written");
+    assert_next(r#"{"n/b": 2, "n/c": 3}"#);
+
+    let page = runtime.block_on(member.registers().list_after("n/", "n/b", 9)).expect("listed");
+    assert_eq!(page.values().map(|register| register.json().expect("valid")).collect::<Vec<u32>>(), [3]);
+    registers.delete_prefix("n/").expect("deleted");
+    assert_next("{}");
+}
+
+#[test]
 fn a_further_reader_of_a_prefix_starts_with_the_current_values() {
     let nodes = cluster();
     let registers = handles(&nodes).0.registers();

@@ -6,7 +6,7 @@ use bruit_core::admin::{AdminOp, AdminRequest};
 use bruit_core::quorum::{self, NodeStatus};
 use bruit_core::registers::{Fence, Recovery, RegisterRequest};
 use bruit_core::requests::{RequestReply, ShardRequest};
-use bruit_core::{Admission, Command, Expect, MessageId, Node, Version, Write};
+use bruit_core::{Admission, Command, Expect, MessageId, Node, Version, Write, WriteKind};
 
 use super::arguments::Arguments;
 use super::choices::Choices;
@@ -133,8 +133,9 @@ fn command(arguments: &mut Arguments<'_>, node: &Node) -> Option<Command> {
 }
 
 fn admin_request(arguments: &mut Arguments<'_>) -> AdminRequest {
-    let op = match arguments.0.byte() % 7 {
+    let op = match arguments.0.byte() % 8 {
         0 => AdminOp::RegisterStatus,
+        7 => AdminOp::RegisterUsage,
         1 => AdminOp::AddVoter(arguments.id()),
         2 => AdminOp::RemoveVoter(arguments.id()),
         3 => AdminOp::ChangeRoster(arguments.roster_change()),
@@ -161,13 +162,20 @@ fn query_id(arguments: &mut Arguments<'_>, node: &Node) -> MessageId {
 
 fn register_request(arguments: &mut Arguments<'_>) -> RegisterRequest {
     let key = arguments.text();
-    let request = match arguments.0.byte() % 6 {
+    let request = match arguments.0.byte() % 8 {
         0 => RegisterRequest::get(key),
         // A value of 705 bytes just fits a datagram with the longest key.
         1 => RegisterRequest::put(key, vec![7; arguments.one_of(&[0, 1, 705, 960, 961, 65_536, 66_561])]),
         2 => RegisterRequest::delete(key),
         3 => RegisterRequest::list(key),
         4 => RegisterRequest::list_first(key, arguments.one_of(&[0, 1, usize::MAX])),
+        6 => RegisterRequest::list_after(key, arguments.text(), arguments.one_of(&[0, 1, usize::MAX])),
+        7 => {
+            let mut other = Write::check(arguments.text(), Expect::Nothing);
+            other.kind =
+                arguments.one_of(&[WriteKind::Check, WriteKind::CheckPrefix(0), WriteKind::DeletePrefix]);
+            RegisterRequest::write([other, Write::delete_prefix(key)])
+        }
         _ => {
             let long = Write::put(arguments.text(), vec![7; arguments.one_of(&[0, 2_000])]);
             RegisterRequest::write(

@@ -112,7 +112,7 @@ fn restart_damaged(voters: &mut Voters, choices: &mut Choices<'_>) {
 
 fn command(choices: &mut Choices<'_>) -> Command {
     let key = format!("r{}", choices.position(4));
-    Command::Register(match choices.byte() % 16 {
+    Command::Register(match choices.byte() % 18 {
         0 => RegisterRequest::get(key),
         1 => RegisterRequest::list(""),
         2 => {
@@ -134,6 +134,12 @@ fn command(choices: &mut Choices<'_>) -> Command {
             Write::put("r", vec![1; 2_000]),
         ]),
         14 => RegisterRequest::list_first("", 1),
+        16 => RegisterRequest::write([
+            Write::delete_prefix("r"),
+            Write::check("x", Expect::Nothing),
+            Write::put(key, "v"),
+        ]),
+        17 => RegisterRequest::list_after("r", key, 2),
         _ => return Command::WatchRegisters(key),
     })
 }

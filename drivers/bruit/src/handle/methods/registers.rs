@@ -117,6 +117,28 @@ macro_rules! register_methods {
             self.rows(RegisterRequest::list_first(prefix, count))$(.$await)?
         }
 
+        /// Reads like [`list_first`](Self::list_first), from the first key after `after`. That is the last key of the
+        /// previous page. Each page is atomic, but writes can fall between two.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`request`](Self::request).
+        #[doc(alias("page", "paginate"))]
+        pub $($async)? fn list_after(
+            &self,
+            prefix: impl Into<String>,
+            after: impl Into<String>,
+            count: usize,
+        ) -> Result<std::collections::BTreeMap<String, Register>, RegisterError> {
+            self.rows(RegisterRequest::list_after(prefix, after, count))$(.$await)?
+        }
+
+        /// Watches like [`watch`](Self::watch), and deserialises each register from JSON when it changes.
+        #[must_use]
+        pub fn watch_json<T: serde::de::DeserializeOwned>(&self, prefix: impl Into<String>) -> JsonWatch<T> {
+            JsonWatch { watch: self.watch(prefix), values: crate::handle::json_values::JsonValues::new() }
+        }
+
         /// Watches the registers that start with `prefix`: yields their current values, and then those after each
         /// change. The watch has neither this handle's fence nor its timeout.
         ///
@@ -186,13 +208,14 @@ macro_rules! register_methods {
         /// Changes several registers atomically, and returns the version that all of them get.
         ///
         /// Either all conditions hold and all changes happen, or nothing changes. The conditions see the earlier
-        /// state, and the last write to a key wins.
+        /// state, and the last write to a key wins. [`Write::check`](bruit_core::Write::check) and
+        /// [`check_prefix`](bruit_core::Write::check_prefix) add conditions on keys that the write does not change.
         ///
         /// # Errors
         ///
         /// Fails with [`Conflict`](RegisterErrorKind::Conflict) if a condition does not hold, and
         /// [`failed_key`](RegisterError::failed_key) then names it. Fails with [`Rejected`](RegisterErrorKind::Rejected)
-        /// if there is no write, or one has a TTL. Also fails for the same reasons as [`request`](Self::request).
+        /// if nothing would change, or a write has a TTL. Also fails for the same reasons as [`request`](Self::request).
         #[doc(alias("transaction", "txn"))]
         pub $($async)? fn write(&self, writes: impl IntoIterator<Item = bruit_core::Write>) -> Result<Version, RegisterError> {
             self.version(RegisterRequest::write(writes))$(.$await)?
@@ -205,6 +228,15 @@ macro_rules! register_methods {
         /// Fails for the same reasons as [`request`](Self::request).
         pub $($async)? fn delete(&self, key: impl Into<String>) -> Result<(), RegisterError> {
             self.delete_if(key, Expect::Anything)$(.$await)?
+        }
+
+        /// Deletes all registers that start with `prefix`, atomically. An empty prefix deletes all of them.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`request`](Self::request).
+        pub $($async)? fn delete_prefix(&self, prefix: impl Into<String>) -> Result<(), RegisterError> {
+            self.version(RegisterRequest::delete_prefix(prefix))$(.$await)?.map(drop)
         }
 
         /// Deletes a register only if it has the expected version.

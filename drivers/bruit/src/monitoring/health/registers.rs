@@ -66,17 +66,24 @@ pub(super) fn warnings(node: &Node, now: Time) -> Vec<HealthWarning> {
     texts.into_iter().filter_map(|(id, text)| Some(HealthWarning::new(id, text?))).collect()
 }
 
-/// Warns when less than a fifth of the quota is free.
+/// Warns when less than a fifth of the quota is free. A member without a vote relies on the voters' gossip.
 fn quota_warning(node: &Node) -> Option<String> {
     let bytes = node.registers().bytes();
     let quota = node.config().registers.quota_bytes as usize;
 
-    (bytes > quota - quota / 5).then(|| {
-        format!(
+    if bytes > quota - quota / 5 {
+        return Some(format!(
             "registers nearly full: {bytes} bytes are stored, and registers.quota_bytes is {quota}; delete keys \
              with `bruit register delete`"
-        )
-    })
+        ));
+    }
+
+    let voter = node.registers().nearly_full_voter().filter(|_| !is_voter(node, node.id()))?;
+    Some(format!(
+        "registers nearly full: the copy of {} is close to its registers.quota_bytes; see `bruit register status`, \
+         and delete keys with `bruit register delete`",
+        node_label(node, voter)
+    ))
 }
 
 /// Warns if a voter keeps its copy only in memory.

@@ -122,7 +122,8 @@ fn validate_command(op: &Op) -> Result<(), String> {
         Op::Voters { voters, .. } => at_most("voters", *voters, NODES_MAX as usize),
         Op::NameVoters { voters } => at_most("voters", *voters, NAMED_VOTERS_MAX),
         Op::Register {
-            action: RegisterAction::Get | RegisterAction::List | RegisterAction::ListFirst,
+            action:
+                RegisterAction::Get | RegisterAction::List | RegisterAction::ListFirst | RegisterAction::ListAfter,
             if_unchanged: true,
             ..
         } => Err("`if_unchanged` applies only to `put`, `delete` and `write`".into()),

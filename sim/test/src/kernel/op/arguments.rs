@@ -19,6 +19,13 @@ pub enum RegisterAction {
     Write,
     /// Reads the first two registers that start with the key.
     ListFirst,
+    /// Reads the two registers that follow the key, and start with its first character.
+    ListAfter,
+    /// Deletes all registers that start with the key, and then writes it like a put. The same write checks that the
+    /// key which consists of its first character has no value.
+    Replace,
+    /// Writes the key like a put, if no register starts with it.
+    Create,
 }
 
 /// A fault that targets the leader.

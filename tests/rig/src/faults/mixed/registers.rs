@@ -71,7 +71,17 @@ impl Builder {
         for op in &mut ops {
             let Op::Register { action, bytes, .. } = op else { continue };
             if *action == RegisterAction::List {
-                *action = RegisterAction::ListFirst;
+                *action = if self.random.chance(500_000) {
+                    RegisterAction::ListFirst
+                } else {
+                    RegisterAction::ListAfter
+                };
+            } else if *action == RegisterAction::Delete && self.random.chance(500_000) {
+                *action = if self.random.chance(500_000) {
+                    RegisterAction::Replace
+                } else {
+                    RegisterAction::Create
+                };
             } else if *action == RegisterAction::Put && self.random.chance(700_000) {
                 *action = RegisterAction::Write;
             }
