@@ -243,8 +243,8 @@ pub(crate) enum Request {
         prefix: String,
         fence: Option<FenceView>,
         /// Whether the list leaves unused registers unused.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        inspect: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        inspect: Option<bool>,
         /// The most registers to return.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         limit: Option<usize>,
@@ -261,8 +261,8 @@ pub(crate) enum Request {
     RegisterWatch {
         prefix: String,
         /// Whether to send `RegisterChanges` in place of `Registers`.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        changes: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        changes: Option<bool>,
     },
     /// Imports a batch of a backup. The keys must be distinct.
     RegisterImport {

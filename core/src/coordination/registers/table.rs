@@ -327,8 +327,12 @@ impl Table {
     /// were all in that list, so the count shows whether one is missing (rule I17).
     fn is_as_listed(&self, prefix: &str, count: usize, latest: Expect) -> bool {
         let latest = if let Expect::Version(version) = latest { version } else { Version::default() };
-        self.rows.extent(prefix, usize::MAX).1.rows == count
-            && self.rows.newer(prefix, latest).next().is_none()
+        let earlier = Version { number: latest.number.saturating_sub(1), ..latest };
+
+        // A recovery can bring back earlier rows, so the latest one must be there.
+        let mut newest = self.rows.newer(prefix, earlier).map(|row| row.register.version).peekable();
+        let has_latest = (count == 0 || newest.peek().is_some()) && newest.all(|version| version == latest);
+        has_latest && self.rows.extent(prefix, usize::MAX).1.rows == count
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&Register> {

@@ -172,7 +172,8 @@ impl Backup {
         };
         if key.len() > KEY_BYTES_MAX || Target::Kv.entry_bytes(&key, Some(&value)) > bytes_max {
             return Err(format!(
-                "key or value too long: the key is {} bytes and the value is {len} bytes",
+                "key or value too long: the key is {} bytes and the value is {len} bytes, but a key has at most \
+                 {KEY_BYTES_MAX}, and both with 32 more at most {bytes_max}",
                 key.len()
             ));
         }
@@ -335,7 +336,8 @@ mod tests {
             ("{", EXAMPLE_LINE),
             (r#"[{"key":"k","value":"text"}]"#, "missing field `flags`"),
             (r#"{"key":"/w==","mod_revision":2}"#, "not UTF-8"),
-            (r#"{"header":{},"kvs":[],"more":true}"#, "--limit"),
+            (r#"{"header":{},"kvs":[],"count":1}"#, "--limit"),
+            (r#"{"header":{},"kvs":[{"key":"YQ==","mod_revision":2}],"count":1}"#, "--keys-only"),
             ("[\n{}]", "not the output of `consul kv export`"),
         ] {
             assert!(read(text).is_err_and(|error| error.contains(reason)), "{text}");

@@ -36,7 +36,11 @@ impl ForeignEntry {
         }
 
         let key = BASE64.decode(self.key.as_bytes()).map_err(|_| invalid("it is not base64"))?;
-        Ok((String::from_utf8(key).map_err(|_| invalid("it is not UTF-8, as bruit's keys must be"))?, value))
+        Ok((
+            String::from_utf8(key)
+                .map_err(|_| invalid("its decoded bytes are not UTF-8, as bruit's keys must be"))?,
+            value,
+        ))
     }
 }
 
@@ -45,7 +49,7 @@ struct EtcdRange {
     #[serde(default)]
     kvs: Vec<ForeignEntry>,
     #[serde(default)]
-    more: bool,
+    count: usize,
 }
 
 /// Returns whether an input starts like a whole export of either store.
@@ -62,8 +66,10 @@ pub(super) fn parse_document(text: &str) -> Result<Vec<ForeignEntry>, String> {
 
     let range: EtcdRange =
         serde_json::from_str(text).map_err(|error| format!("invalid export of etcd: {error}"))?;
-    if range.more {
-        return Err("incomplete export of etcd: repeat `etcdctl get` without --limit".to_owned());
+    let has_only_keys = !range.kvs.is_empty() && range.kvs.iter().all(|entry| entry.value.is_none());
+    if range.count > range.kvs.len() || has_only_keys {
+        return Err("incomplete export of etcd: it lacks keys, or has no values; repeat `etcdctl get` without --limit, \
+                    --keys-only and --count-only".to_owned());
     }
     Ok(range.kvs)
 }

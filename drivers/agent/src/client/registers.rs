@@ -55,7 +55,7 @@ pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: boo
         RegisterCommand::List { prefix, limit, after, fence } => Request::RegisterList {
             prefix: prefix.clone(),
             fence: read_fence(*fence)?,
-            inspect: false,
+            inspect: None,
             limit: *limit,
             after: after.clone(),
         },
@@ -64,7 +64,7 @@ pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: boo
             return follow::listen(
                 &mut Agent::send(
                     &stream,
-                    &Request::RegisterWatch { prefix: prefix.clone(), changes: *changes },
+                    &Request::RegisterWatch { prefix: prefix.clone(), changes: changes.then_some(true) },
                 )?,
                 json,
             );
@@ -72,7 +72,7 @@ pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: boo
         RegisterCommand::Export { prefix, fence } => Request::RegisterList {
             prefix: prefix.clone(),
             fence: read_fence(*fence)?,
-            inspect: true,
+            inspect: Some(true),
             limit: None,
             after: None,
         },
@@ -125,7 +125,7 @@ pub(super) fn list(
     let request = Request::RegisterList {
         prefix: prefix.to_owned(),
         fence: fence.cloned(),
-        inspect: true,
+        inspect: Some(true),
         limit: None,
         after: None,
     };

@@ -22,7 +22,7 @@ use crate::member::control::Caller;
 use crate::member::errors;
 use crate::member::handler::RequestHandler;
 use crate::protocol::refusal::{Code, Refusal};
-use crate::protocol::registers::{RecoverySource, RegisterStatusView};
+use crate::protocol::registers::{RecoverySource, RegisterStatusView, leader};
 use crate::protocol::{RECOVERY_TIMEOUT, ROSTER_COMMIT_TIMEOUT, Reply};
 use operation::Operation;
 
@@ -171,8 +171,12 @@ impl RequestHandler {
     pub(super) fn register_status(&self) -> Reply {
         let state = self.bruit.registers().state();
         let report = self.bruit.admin().within(REPORT_TIMEOUT).register_status().ok();
+
+        // Without a leader, this member would report its own copy, which may be none.
+        let is_from_leader =
+            report.as_ref().is_some_and(|report| self.bruit.read(leader) == Some(report.member));
         let usage =
-            report.as_ref().and_then(|_| self.bruit.admin().within(REPORT_TIMEOUT).register_usage().ok());
+            is_from_leader.then(|| self.bruit.admin().within(REPORT_TIMEOUT).register_usage().ok()).flatten();
         let keys = report.as_ref().map(|report| self.key_counts(report)).unwrap_or_default();
         Reply::RegisterStatus(
             self.bruit.read(|node| RegisterStatusView::new(node, &state, (report.as_ref(), usage), &keys)),

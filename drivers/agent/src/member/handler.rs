@@ -226,12 +226,14 @@ impl RequestHandler {
                 self.register_write(RegisterRequest::delete(key), expect.as_deref(), fence)
             }
             Request::RegisterList { prefix, fence, inspect, limit, after } => {
-                self.register_list(list_request(prefix, inspect, limit, after), fence)
+                self.register_list(list_request(prefix, inspect == Some(true), limit, after), fence)
             }
             Request::RegisterWrite { writes, fence } => {
                 self.register_write(write_request(writes)?, None, fence)
             }
-            Request::RegisterWatch { prefix, changes } => self.register_watch(prefix, changes, caller),
+            Request::RegisterWatch { prefix, changes } => {
+                self.register_watch(prefix, changes == Some(true), caller)
+            }
             Request::RegisterImport { entries, if_absent, fence } => {
                 self.register_import(entries, if_absent, fence)
             }

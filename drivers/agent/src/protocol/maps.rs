@@ -141,8 +141,9 @@ impl WriteView {
         if self.value != NewValue::Omitted || self.check {
             return Ok(());
         }
+        let advice = if self.prefix { "the prefix" } else { "the key, or send its value again to keep it" };
         Err(Refusal::invalid(format!(
-            r#"missing value for {}: send "value":null to delete the key, or send its value again to keep it"#,
+            r#"missing value for {}: send "value":null to delete {advice}"#,
             quoted(&self.key)
         )))
     }
@@ -156,7 +157,7 @@ impl WriteView {
             _ => {
                 let key = quoted(&self.key);
                 return Err(Refusal::invalid(format!(
-                    "invalid write of {key}: count belongs to each check of a prefix"
+                    "invalid write of {key}: a check of a prefix needs count, and no other write takes it"
                 )));
             }
         })

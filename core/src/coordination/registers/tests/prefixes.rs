@@ -57,6 +57,9 @@ fn check_of_a_prefix_notices_each_kind_of_change() {
         let check = Write::check_prefix("a/", listed.iter().map(|(key, register)| (key, register)));
         assert_eq!(failed_key(&mut cluster, check).is_some(), is_noticed, "{change:?}");
     }
+
+    let later = Register { value: Vec::new(), version: cluster.put("later") };
+    assert!(failed_key(&mut cluster, Write::check_prefix("b", [("b", &later)])).is_some());
 }
 
 // Rules I17 and I18.
