@@ -19,7 +19,7 @@ pub(super) struct Disk {
     pub(super) id: NodeId,
     /// Whether the plan has given this process the disk of another cluster.
     pub(super) was_foreign: bool,
-    /// Whether the plan has resumed this process from a memory snapshot, after which it needs a new admission.
+    /// Whether this process may come from a memory snapshot, after which it needs a new admission (rule I1).
     was_resumed: bool,
     /// A node that is restored from the disk, and never runs. It only decodes the slots.
     stored: Node,
@@ -47,11 +47,15 @@ impl Disk {
         let current_disk_id = cluster.node(index).and_then(|node| node.registers().disk_id());
         let restarts_with =
             |memory| plan.acts.iter().any(|act| act.op == Op::Restart { node: index, memory });
+
+        // A process that meets its copy cannot tell which of them is the original.
+        let was_copied = plan.acts.iter().any(|act| act.op == Op::Copy { node: index });
+        let has_met_copy = was_copied && stored.registers().replicas().iter().all(|own| !own.is_admitted);
         Ok(Self {
             index,
             id,
             was_foreign: restarts_with(Memory::ForeignDisk),
-            was_resumed: restarts_with(Memory::Snapshot),
+            was_resumed: restarts_with(Memory::Snapshot) || has_met_copy,
             stored,
             current_disk_id,
             boot: cluster.node(index).map(Node::boot),
