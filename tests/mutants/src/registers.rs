@@ -450,8 +450,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
             "self.short_until = env.now + env.request_timeout;",
             "self.short_until = env.now;",
         )],
-        by: By::Model(
-            "coordination::registers::tests::overload::rounds_stay_short_if_enlarged_ones_outlast_their_callers",
+        by: By::Unit(
+            "coordination::registers::tests::overload::rounds_stay_short_only_while_they_are_quicker",
         ),
     },
 ];

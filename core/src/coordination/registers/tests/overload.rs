@@ -19,6 +19,7 @@ use crate::coordination::registers::message::{
     Accept, Ballot, Change, Entry, Gap, Message, Outcome, Reply, Stamp, Transfer,
 };
 use crate::coordination::registers::replica::{Predecessors, Replica};
+use crate::coordination::registers::round_times::{RoundSize, RoundTimes};
 use crate::coordination::registers::sessions::{ClientId, QueuedRequest, Sessions};
 use crate::coordination::registers::uploads::Uploads;
 use crate::coordination::registers::{
@@ -124,7 +125,7 @@ fn busy_member_gets_enlarged_rounds_and_more_capacity() {
 #[test]
 #[ignore = "long"]
 fn rounds_stay_short_if_enlarged_ones_outlast_their_callers() {
-    // An enlarged round overflows the leader's uplink. Without short rounds, half as many writes succeed.
+    // An enlarged round overflows the leader's uplink.
     let mut writers = Writers::new(&[1, 2, 4], 150, 400, Duration::from_secs(1));
     writers.cluster.lan.delay = Duration::from_millis(50);
     writers.cluster.lan.limit_uplink(LEADER, 350_000);
@@ -134,6 +135,21 @@ fn rounds_stay_short_if_enlarged_ones_outlast_their_callers() {
     let written = count(&results, Result::is_ok);
     let unknown = count(&results, |result| *result == Err(RegisterError::Unknown));
     assert!(written >= 4_500 && unknown <= written / 10, "{written} are written, and {unknown} are unknown");
+}
+
+// Rule I5.
+#[test]
+fn rounds_stay_short_only_while_they_are_quicker() {
+    for (short_millis, stay_short) in [(100, true), (300, false)] {
+        let mut times = RoundTimes::default();
+        times.on_committed(Duration::from_millis(400), RoundSize::Enlarged);
+        with_env(0, |env| times.shorten(env));
+        for _ in 0..3 {
+            assert!(times.are_short(Time::from_secs(1)));
+            times.on_committed(Duration::from_millis(short_millis), RoundSize::Ordinary);
+        }
+        assert_eq!(times.are_short(Time::from_secs(1)), stay_short);
+    }
 }
 
 // Rule I14.
