@@ -53,7 +53,9 @@ def expect_no_loss(step: str, agents: list[Agent], acknowledged: list[str]) -> N
 
 def expect_long_values_and_watches(step: str, agents: list[Agent]) -> None:
     """A long value works, unless its member and the leader run different releases. A watch always does."""
-    leader = until(f"{step}: a leader", lambda: next((a for a in agents if a.name == agents[0].leader()), None))
+    leader = until(
+        f"{step}: a leader", lambda: next((a for a in agents if a.name == agents[0].leader()), None)
+    )
     assert leader is not None
     for agent in agents:
         value = f"{step} {agent.name} " + "v" * 5_000
@@ -74,7 +76,9 @@ def expect_concurrent_lists(step: str, agents: list[Agent]) -> None:
     for agent in agents:
         with ThreadPoolExecutor(8) as pool:
             lists = [pool.submit(agent.call, "register_list", prefix="") for _ in range(8)]
-        assert all("registers" in listed.result() for listed in lists), f"{step}: a list of {agent.name} fails"
+        assert all("registers" in listed.result() for listed in lists), (
+            f"{step}: a list of {agent.name} fails"
+        )
 
 
 def start_all(agents: list[Agent], binary: Path) -> None:
