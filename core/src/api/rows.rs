@@ -244,7 +244,7 @@ impl Rows {
         self.seek(&|_, end| end.bytes <= offset)
     }
 
-    /// Returns the size of the rows before a prefix, and that of the first `count` rows with it.
+    /// Returns the size of the rows before a prefix, and the size of the first `count` rows with it.
     pub(crate) fn extent(&self, prefix: &str, count: usize) -> (Size, Size) {
         self.extent_after(prefix, None, count)
     }

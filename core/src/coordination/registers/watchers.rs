@@ -49,7 +49,7 @@ pub(super) struct Watchers {
     by_prefix: SortedMap<String, SortedMap<NodeId, Watcher>>,
     count: usize,
     forgets_at: Time,
-    /// The prefixes whose reads are examined after each commit, up to that of the entry with this index.
+    /// The prefixes whose reads are examined after each commit, until the entry with this index has committed.
     due: SortedMap<String, u64>,
     /// The latest committed state, if it was kept, and whether the due prefixes were examined with it.
     committed: Option<Committed>,

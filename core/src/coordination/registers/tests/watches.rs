@@ -66,11 +66,12 @@ fn busy_prefix_is_read_at_most_fifty_times_a_second() {
         cluster.submit(1, Command::Register(RegisterRequest::put(format!("k{}", number % 20), "")));
         cluster.lan.run(1);
     }
-    cluster.lan.run(100);
+    // The read that was already held is answered at once, and fifty further ones follow.
+    let in_one_second = items(&mut cluster);
+    assert!((10..=1 + 50).contains(&in_one_second.len()), "{} items", in_one_second.len());
 
-    // The test has taken 1.1 s.
-    let items = items(&mut cluster);
-    assert!((10..=55).contains(&items.len()) && items.last() == Some(&Some(21)), "{items:?}");
+    cluster.lan.run(100);
+    assert_eq!([in_one_second, items(&mut cluster)].concat().last(), Some(&Some(21)));
 }
 
 #[test]
