@@ -25,6 +25,7 @@ pub(crate) mod roster_ref;
 pub(crate) mod route;
 pub(crate) mod rows;
 pub(crate) mod shard_set;
+pub(crate) mod slot_write;
 pub mod state_file;
 pub(crate) mod stats;
 pub(crate) mod status;

@@ -2,7 +2,7 @@
 
 #[doc(alias = "anti-entropy")]
 pub mod broadcast;
-mod durability;
+mod change_log;
 #[doc(alias("eventually consistent", "last write wins", "anti-entropy", "TTL"))]
 pub mod kv;
 pub(crate) mod query;

@@ -14,8 +14,10 @@ use bruit::internal::state::Archive;
 use bruit::internal::{Journal, JournalError, StateDir};
 use bruit::settings::JournalSettings;
 use bruit_core::quorum::{Roster, RosterChange, Seat};
+use bruit_core::state_file::{self, Condition, LogFile};
 use bruit_core::{
-    Action, Boot, Command, Config, Event, Node, NodeId, Outbox, Slot, Time, Write, virtual_addr,
+    Boot, Command, Config, Event, MemorySlots, Node, NodeId, Outbox, Slot, SlotWrite, Time, Write,
+    virtual_addr,
 };
 use crc::{CRC_32_ISCSI, Crc};
 
@@ -40,7 +42,8 @@ pub(crate) fn files(bytes: &[u8]) {
     let mut input = Input(bytes);
     let dir = tempfile::tempdir().expect("a temporary directory");
     let dir = dir.path();
-    match input.byte() % 4 {
+    match input.byte() % 5 {
+        4 => corrupted_log_file(dir, &mut input),
         0 => corrupted_segment(dir, &mut input),
         1 => forged_segment(dir, &mut input),
         2 => corrupted_state_file(dir, &mut input),
@@ -104,6 +107,34 @@ fn corrupted_state_file(dir: &Path, input: &mut Input<'_>) {
     assert_eq!(content.is_some(), file == original, "only an intact file is accepted");
 }
 
+/// Reads a file with the input's appends, which is then corrupted.
+fn corrupted_log_file(dir: &Path, input: &mut Input<'_>) {
+    let slot = [Slot::Kv, Slot::Map, Slot::RegistersLog][usize::from(input.byte() % 3)];
+    let (_, first) = state_file::decode(slot, &SAMPLE.state_files[&slot]).expect("the sample is intact");
+    let (mut log, mut file) = LogFile::create(OWNER, slot, 0x5eed_5eed_5eed_5eed, first);
+
+    let mut whole = first.to_vec();
+    let mut changes = Vec::new();
+    for _ in 0..input.byte() % 8 {
+        let len = usize::from(input.byte());
+        let bytes = input.take(len);
+        whole.extend(bytes);
+        changes.extend(log.append(bytes));
+    }
+    changes.extend((input.byte() % 2 == 1).then(|| log.seal()));
+    for (offset, bytes) in changes {
+        file.resize(file.len().max(offset + bytes.len()), 0);
+        file[offset..][..bytes.len()].copy_from_slice(&bytes);
+    }
+
+    input.corrupt(&mut file);
+    black_box(read_state_file(dir, slot, &file));
+    if let Ok(read) = state_file::read(slot, file) {
+        assert!(whole.starts_with(&read.content), "no corrupted byte is restored");
+        assert!(read.content == whole || read.condition != Condition::Intact, "a loss is reported");
+    }
+}
+
 fn forged_state_file(dir: &Path, input: &mut Input<'_>) {
     let (slot, original) = SAMPLE.state_file(input);
     let mut body = original[..original.len() - 4].to_vec();
@@ -153,6 +184,7 @@ impl Sample {
         let settings = JournalSettings::new(&journal_dir);
         let mut journal = Journal::create(settings, boot, &node, Time::ZERO).expect("it is writable");
         let state = StateDir::open(&state_dir, OWNER).expect("it is writable");
+        let mut disk = MemorySlots::default();
         let (mut pending, mut out, mut events) = (script(), Outbox::new(), 0);
         while let Some(event) = pending.pop_front() {
             let now = Time::from_millis(events * 500);
@@ -162,8 +194,9 @@ impl Sample {
             journal.finish(out.iter(), &node).expect("it is writable");
             events += 1;
             for action in out.iter() {
-                if let Action::Store { slot, serial, bytes } = action {
-                    state.write(slot, &bytes).expect("it is writable");
+                if let Some(write @ SlotWrite { slot, serial, .. }) = SlotWrite::of(&action) {
+                    disk.write(write);
+                    state.write(slot, &disk.slots[&slot]).expect("it is writable");
                     pending.push_front(Event::Stored { slot, serial });
                 }
             }

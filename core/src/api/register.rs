@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::error::{Field, Rejected};
 use crate::api::expect::Expect;
+use crate::api::register_snapshot::RegisterSnapshot;
 pub use crate::api::value::Register;
 use crate::api::write::{Write, WriteKind};
 use crate::base::id::{NodeId, Version, hash64};
@@ -80,6 +81,8 @@ pub enum RegisterOp {
         /// The most registers to read.
         count: u32,
     },
+    /// Reads like [`List`](Self::List), but returns a [`RegisterResponse::Snapshot`].
+    Snapshot,
 }
 
 /// A request for [`Command::Register`](crate::Command::Register).
@@ -123,6 +126,13 @@ impl RegisterRequest {
     #[must_use]
     pub fn list(prefix: impl Into<String>) -> Self {
         Self::new(prefix.into(), RegisterOp::List)
+    }
+
+    /// Like [`list`](Self::list), but returns a [`RegisterResponse::Snapshot`]. Use it for a large prefix: a list is
+    /// copied within one call of the node, whereas a snapshot is complete once it has arrived.
+    #[must_use]
+    pub fn snapshot(prefix: impl Into<String>) -> Self {
+        Self::new(prefix.into(), RegisterOp::Snapshot)
     }
 
     /// Creates a [list](Self::list) of at most `count` registers: those with the lowest keys.
@@ -203,7 +213,10 @@ impl RegisterRequest {
     /// Returns whether the request reads the registers with a prefix.
     #[must_use]
     pub const fn is_list(&self) -> bool {
-        matches!(self.op, RegisterOp::List | RegisterOp::ListFirst(_) | RegisterOp::ListAfter { .. })
+        matches!(
+            self.op,
+            RegisterOp::List | RegisterOp::Snapshot | RegisterOp::ListFirst(_) | RegisterOp::ListAfter { .. }
+        )
     }
 
     /// Returns the key after which a list starts, if any, and the most registers that it returns.
@@ -216,6 +229,7 @@ impl RegisterRequest {
             | RegisterOp::Put(_)
             | RegisterOp::Delete
             | RegisterOp::List
+            | RegisterOp::Snapshot
             | RegisterOp::Write(_) => (None, usize::MAX),
         }
     }
@@ -275,7 +289,11 @@ impl RegisterRequest {
                 RegisterOp::Put(value) => value.len(),
                 RegisterOp::Write(writes) => writes.iter().map(encoded_bytes).sum(),
                 RegisterOp::ListAfter { after, .. } => after.len(),
-                RegisterOp::Get | RegisterOp::Delete | RegisterOp::List | RegisterOp::ListFirst(_) => 0,
+                RegisterOp::Get
+                | RegisterOp::Delete
+                | RegisterOp::List
+                | RegisterOp::Snapshot
+                | RegisterOp::ListFirst(_) => 0,
             }
     }
 
@@ -324,6 +342,8 @@ pub enum RegisterResponse {
     List(Vec<(String, Register)>),
     /// The recovery has completed, and the registers serve requests again.
     Recovered,
+    /// The result of [`RegisterRequest::snapshot`].
+    Snapshot(RegisterSnapshot),
 }
 
 /// The reason why a request failed. Only after [`Unknown`](Self::Unknown) can a value have changed.

@@ -5,16 +5,16 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::{fmt, ops};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use crate::api::register::Register;
 use crate::api::rows::Rows;
+use crate::api::value::Register;
 use crate::base::id::Version;
 
 /// The registers with a watched prefix at one instant, ordered by key.
 ///
 /// Snapshots share their memory, so a clone is cheap, and a later snapshot adds only the size of its changes.
-#[derive(Clone, PartialEq, Eq, Serialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisterSnapshot {
     pub(crate) rows: Rows,
     /// The rows of the watch's previous snapshot.
@@ -30,7 +30,8 @@ impl RegisterSnapshot {
     }
 
     /// Returns the version of this state. The snapshot contains every write to its prefix up to that version,
-    /// and no later one.
+    /// and no later one. For [`RegisterRequest::snapshot`](crate::registers::RegisterRequest::snapshot), it is
+    /// only a version that no register exceeds.
     #[must_use]
     pub const fn version(&self) -> Version {
         self.version

@@ -9,11 +9,12 @@ use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
+use core::ops::Range;
 use core::{fmt, iter, ops};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::api::register::Register;
+use crate::api::value::Register;
 use crate::base::id::Version;
 
 /// Longer chunks make the first change after a clone copy more, and shorter ones make the tree deeper.
@@ -38,13 +39,19 @@ impl Row {
 pub(crate) struct Size {
     pub(crate) rows: usize,
     pub(crate) bytes: usize,
+    /// The length of the keys and the values alone.
+    pub(crate) payload: usize,
 }
 
 impl ops::Add for Size {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        Self { rows: self.rows + other.rows, bytes: self.bytes + other.bytes }
+        Self {
+            rows: self.rows + other.rows,
+            bytes: self.bytes + other.bytes,
+            payload: self.payload + other.payload,
+        }
     }
 }
 
@@ -52,7 +59,11 @@ impl ops::Sub for Size {
     type Output = Self;
 
     fn sub(self, other: Self) -> Self {
-        Self { rows: self.rows - other.rows, bytes: self.bytes - other.bytes }
+        Self {
+            rows: self.rows - other.rows,
+            bytes: self.bytes - other.bytes,
+            payload: self.payload - other.payload,
+        }
     }
 }
 
@@ -86,7 +97,17 @@ impl Child {
 }
 
 fn size_of_row(row: Option<&Arc<Row>>) -> Size {
-    row.map_or_else(Size::default, |row| Size { rows: 1, bytes: row.encoded_len() })
+    row.map_or_else(Size::default, |row| Size {
+        rows: 1,
+        bytes: row.encoded_len(),
+        payload: row.key.len() + row.register.value.len(),
+    })
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Keep {
+    Inside,
+    Outside,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -141,6 +162,27 @@ impl Chunk {
         self.size = self.size + size_of_row(new) - size_of_row(old.as_ref());
         self.newest = new.map_or(self.newest, |new| self.newest.max(new.register.version));
         old
+    }
+
+    /// Returns the rows at these positions, or all the others. Only the chunks at the two ends are copied.
+    fn cut(&self, range: &Range<usize>, keep: Keep) -> Self {
+        let mut children = Vec::new();
+        let mut start = 0;
+        for child in &self.children {
+            let len = child.size().rows;
+            let overlap =
+                range.start.saturating_sub(start).min(len)..range.end.saturating_sub(start).min(len);
+            start += len;
+
+            if let Child::Chunk(chunk) = child
+                && (1..len).contains(&overlap.len())
+            {
+                children.push(Child::Chunk(Arc::new(chunk.cut(&overlap, keep))));
+            } else if overlap.is_empty() == (keep == Keep::Outside) {
+                children.push(child.clone());
+            }
+        }
+        Self::of(children)
     }
 
     fn grandchildren(&self, index: usize) -> &[Child] {
@@ -210,10 +252,38 @@ impl Rows {
     pub(crate) fn remove(&mut self, key: &str) -> Option<Arc<Row>> {
         self.get(key)?;
         let old = Arc::make_mut(&mut self.0).set(key, None);
+        self.lower_root();
+        old
+    }
+
+    fn lower_root(&mut self) {
         while let [Child::Chunk(only)] = &self.0.children[..] {
             self.0 = Arc::clone(only);
         }
-        old
+    }
+
+    fn cut(&self, (before, size): (Size, Size), keep: Keep) -> Self {
+        let mut rows = Self(Arc::new(self.0.cut(&(before.rows..before.rows + size.rows), keep)));
+        rows.lower_root();
+        rows
+    }
+
+    /// Returns the first `count` rows with a prefix that follow a key. They share their memory with this map.
+    pub(crate) fn page(&self, prefix: &str, after: Option<&str>, count: usize) -> Self {
+        self.cut(self.extent_after(prefix, after, count), Keep::Inside)
+    }
+
+    pub(crate) fn remove_prefix(&mut self, prefix: &str) {
+        *self = self.cut(self.extent(prefix, usize::MAX), Keep::Outside);
+    }
+
+    pub(crate) fn to_vec(&self) -> Vec<(String, Register)> {
+        self.iter().map(|row| (row.key.clone(), row.register.clone())).collect()
+    }
+
+    /// Returns a version that no row exceeds.
+    pub(crate) fn newest(&self) -> Version {
+        self.0.newest
     }
 
     pub(crate) fn iter(&self) -> Cursor<'_> {
@@ -329,6 +399,59 @@ impl Rows {
     }
 }
 
+/// Builds [`Rows`] in ascending order, without a search for each row.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "Rows", into = "Rows")]
+pub(crate) struct RowsBuilder {
+    /// The children of the last chunk of each height. The lowest level is empty only before the first row.
+    levels: Vec<Vec<Child>>,
+}
+
+impl RowsBuilder {
+    /// Adds a row. Returns `None` unless its key exceeds all earlier ones.
+    pub(crate) fn push(&mut self, key: String, register: Register) -> Option<()> {
+        let last = self.levels.first().and_then(|rows| rows.last());
+        last.is_none_or(|last| last.last_key() < key.as_str()).then_some(())?;
+        self.push_child(0, Child::Row(Arc::new(Row { key, register })));
+        Some(())
+    }
+
+    fn push_child(&mut self, height: usize, child: Child) {
+        if height == self.levels.len() {
+            self.levels.push(Vec::new());
+        } else if self.levels[height].len() == CHUNK_MAX {
+            self.close_chunk(height);
+        }
+        self.levels[height].push(child);
+    }
+
+    fn close_chunk(&mut self, height: usize) {
+        let chunk = Chunk::of(core::mem::take(&mut self.levels[height]));
+        self.push_child(height + 1, Child::Chunk(Arc::new(chunk)));
+    }
+}
+
+impl From<RowsBuilder> for Rows {
+    fn from(mut builder: RowsBuilder) -> Self {
+        let mut height = 0;
+        while height + 1 < builder.levels.len() {
+            builder.close_chunk(height);
+            height += 1;
+        }
+        Self(Arc::new(Chunk::of(builder.levels.pop().unwrap_or_default())))
+    }
+}
+
+impl From<Rows> for RowsBuilder {
+    fn from(rows: Rows) -> Self {
+        let mut builder = Self::default();
+        for row in rows.iter() {
+            builder.push_child(0, Child::Row(Arc::clone(row)));
+        }
+        builder
+    }
+}
+
 /// A position in [`Rows`], which iterates over the rows from there.
 #[derive(Clone, Debug)]
 pub(crate) struct Cursor<'a> {
@@ -441,6 +564,19 @@ mod tests {
         assert_eq!(before.rows, plain.keys().filter(|key| key.as_str() < prefix).count());
         assert_eq!(size.rows, with_prefix().count().min(50));
         assert_eq!(rows.at_offset(before.bytes).0, before);
+
+        let page = rows.page(prefix, None, 50);
+        assert_eq!(page.size(), size);
+        assert!(keys(&mut page.iter()).iter().eq(with_prefix().take(50).map(|(key, _)| key)));
+
+        let mut rest = Rows::from(RowsBuilder::from(rows.clone()));
+        assert_eq!(rest, *rows);
+        rest.remove_prefix(prefix);
+        assert!(keys(&mut rest.iter()).iter().eq(plain.keys().filter(|key| !key.starts_with(prefix))));
+        for row in rows.with_prefix(prefix) {
+            rest.insert_shared(row);
+        }
+        assert!(rest.iter().eq(rows.iter()) && plain.keys().all(|key| rest.get(key).is_some()));
     }
 
     #[test]

@@ -251,7 +251,7 @@ pub enum Slot {
     /// The set of broadcasts that this member has delivered. The setting `broadcast.persist_seen` determines
     /// when the slot is written.
     SeenSet,
-    /// This member's map. It is written `store.persist_after` after a change.
+    /// A snapshot of this member's map, and its later changes. It is written `store.persist_after` after a change.
     Map,
     /// The roster and its version.
     Roster,
@@ -262,11 +262,11 @@ pub enum Slot {
     /// See [`Generations`](crate::Generations).
     #[serde(rename = "Life")]
     Generations,
-    /// A full snapshot of the KV store.
+    /// A snapshot of the KV store, and its later changes.
     Kv,
-    /// The KV keys that have changed since [`Slot::Kv`] was written, up to about 1 MiB.
+    /// KV changes that a release before 0.3 has stored. The node moves them to [`Slot::Kv`], and empties this slot.
     KvRecent,
-    /// The KV keys that have changed since [`Slot::KvRecent`] was written, up to 64 KiB.
+    /// Like [`Slot::KvRecent`], for the latest of those changes.
     KvLatest,
     /// The ids and addresses of some members, which the node contacts after a restart in addition to its
     /// seeds (rule B25).
@@ -290,7 +290,7 @@ pub enum Slot {
     /// The latest processes that have used this disk, and the founders of a first or forced roster.
     /// They let a voter confirm that roster after a crash.
     Founders,
-    /// The changes of a large member map since [`Slot::Map`] was written.
+    /// Changes that release 0.2 has stored. The node moves them to [`Slot::Map`], and empties this slot.
     MapRecent,
 }
 
@@ -315,6 +315,18 @@ impl Slot {
         Self::Founders,
         Self::MapRecent,
     ];
+
+    /// Returns whether the node [appends](crate::Action::Append) to this slot, and not only to its draft.
+    #[must_use]
+    pub const fn is_log(self) -> bool {
+        matches!(self, Self::Map | Self::Kv | Self::RegistersLog)
+    }
+
+    /// Returns whether only earlier releases store data in this slot. Its file may be deleted once it is empty.
+    #[must_use]
+    pub const fn is_retired(self) -> bool {
+        matches!(self, Self::KvRecent | Self::KvLatest | Self::MapRecent)
+    }
 
     /// Returns the file name that bruit's drivers use for this slot. Those files contain a header before the
     /// slot's bytes.

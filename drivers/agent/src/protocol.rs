@@ -80,7 +80,7 @@ pub(crate) const REQUEST_TOO_LARGE: &str =
 /// How long a roster change waits for the previous change to be committed.
 pub(crate) const ROSTER_COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The time that a recovery may need to transfer the registers. 4 MiB take this long at 56 kbit/s.
+/// The time that a recovery may need to transfer the registers. 256 MiB take this long at 3.6 Mbit/s.
 pub(crate) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How long a member that leaves permanently waits for its vote to be removed.
@@ -487,6 +487,9 @@ pub(crate) enum Reply {
     },
     Register(RegisterView),
     Registers(Vec<RegisterView>),
+    /// The same reply, which the agent encodes as it is sent.
+    #[serde(rename = "registers", skip_deserializing, serialize_with = "registers::serialize_all")]
+    SharedRegisters(bruit::data::RegisterSnapshot),
     /// What distinguishes a snapshot of a watch from the previous one.
     RegisterChanges(RegisterChangesView),
     /// The last `Registers` of a watch may be outdated.

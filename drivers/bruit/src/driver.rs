@@ -471,9 +471,11 @@ impl Driver {
             }
             Action::Notify(Notice::Administered { id, result }) => self.on_admin_result(id, result),
             Action::Notify(notice) => self.notify(notice.into_owned()),
-            Action::Store { slot, serial, bytes } => {
-                if let Some(store) = &self.store {
-                    store.write(slot, serial, &bytes);
+            Action::Store { .. } | Action::Append { .. } => {
+                if let Some(store) = &self.store
+                    && let Some(write) = bruit_core::SlotWrite::of(&action)
+                {
+                    store.write(write);
                 }
             }
             Action::Archive { tag, .. } => {

@@ -328,7 +328,7 @@ pub fn describe_register_request(request: &RegisterRequest) -> String {
     let action = match &request.op {
         RegisterOp::Put(value) => format!("put {key:?}{}", describe_payload("", value)),
         RegisterOp::Delete => format!("delete {key:?}"),
-        RegisterOp::List => format!("list {key:?}"),
+        RegisterOp::List | RegisterOp::Snapshot => format!("list {key:?}"),
         RegisterOp::ListFirst(count) => format!("list of the first {count} under {key:?}"),
         RegisterOp::ListAfter { after, count } => format!("list of {count} after {after:?} under {key:?}"),
         RegisterOp::Write(writes) => {

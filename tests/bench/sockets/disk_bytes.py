@@ -17,7 +17,7 @@ from clients import BruitClient, Client, EtcdClient
 from clusters import MEMBERS, Bruit, Cluster, Etcd, leader
 
 WRITES = 2000
-FILL_KEYS = 4400  # With values of 900 bytes, these nearly fill the quota of 4 MiB.
+FILL_KEYS = 4400  # With values of 900 bytes, these make a table of 4 MiB.
 SECTOR_BYTES = 512
 TIMEOUT = 30.0
 

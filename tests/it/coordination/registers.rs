@@ -8,7 +8,6 @@ mod updates;
 use core::time::Duration;
 
 use bruit_core::election::Leadership;
-use bruit_core::limits::REGISTERS_QUOTA_MAX;
 use bruit_core::registers::{RegisterRequest, RegisterResponse};
 use bruit_core::wire::{Kind, describe};
 use bruit_core::{Command, ElectionMode, Notice, Time};
@@ -22,7 +21,7 @@ const LEADER: Index = Index(2);
 const CLIENT: Index = Index(3);
 
 /// The number of registers of 984 bytes, including their overhead, that leave room for just one more.
-const FULL_ROWS: usize = REGISTERS_QUOTA_MAX as usize / 984 - 1;
+const FULL_ROWS: usize = (4 << 20) / 984 - 1;
 
 fn cluster_with_leader(members: u32) -> Result<Lan, Violation> {
     let mut config = lan();

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bruit_core::locks::LockState;
 use bruit_core::quorum::Voters;
 use bruit_core::{
-    Action, Answer, Boot, Command, Config, ConfigError, ElectionMode, Event, Node, NodeId, Notice, Readiness,
-    Rejected, Slot, Time, Write, state_file, virtual_addr,
+    Action, Answer, Boot, Command, Config, ConfigError, Destination, ElectionMode, Event, Node, NodeId,
+    Notice, Readiness, Rejected, Slot, Time, Write, state_file, virtual_addr,
 };
 
 mod conformance;
@@ -76,6 +76,16 @@ impl Cluster {
                     self.disks[index].insert(slot, state_file::encode(self.nodes[index].id(), slot, bytes));
                     (index, Event::Stored { slot, serial })
                 }
+                // The simplest way to append is to replace the file.
+                &Action::Append { slot, serial, to: Destination::Slot, offset, ref bytes }
+                    if self.has_disks =>
+                {
+                    let (id, old) =
+                        state_file::decode(slot, &self.disks[index][&slot]).expect("it is intact");
+                    let file = state_file::encode(id, slot, &[&old[..offset], bytes].concat());
+                    self.disks[index].insert(slot, file);
+                    (index, Event::Stored { slot, serial })
+                }
                 Action::Answer(result) => {
                     answer = Some(result.clone());
                     continue;
@@ -85,6 +95,7 @@ impl Cluster {
                     continue;
                 }
                 Action::Store { .. }
+                | Action::Append { .. }
                 | Action::SendFromNewPort { .. }
                 | Action::Archive { .. }
                 | Action::ChangeKeys(_)

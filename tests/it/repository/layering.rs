@@ -19,7 +19,7 @@ const CORE_LAYERS: [(&str, &[&str]); 9] = [
     ("api", &["status", "error", "config", REST, "state_file"]),
     ("transport", &["link", "congestion", "context", "reconcile"]),
     ("membership", &["swim", "quorum", "placement"]),
-    ("data", &["startup", "source_trials", "durability", "broadcast", "query", "store", "kv"]),
+    ("data", &["startup", "source_trials", "durability", "change_log", "broadcast", "query", "store", "kv"]),
     ("coordination", &["election", "locks", "shards", "requests", "registers", "explain", "admin"]),
     ("node", &["subsystems", REST]),
     ("app", &[REST]),

@@ -27,14 +27,31 @@ pub(super) struct FailedTransfers {
 }
 
 impl FailedTransfers {
+    /// Returns `source` if it should lead instead, because the download of its table takes long.
+    pub(super) fn source_as_successor(
+        &mut self,
+        source: NodeId,
+        rounds: &Rounds,
+        env: &Env<'_>,
+    ) -> Option<NodeId> {
+        let others: Vec<NodeId> = responsive_others(rounds, env).collect();
+        let can_lead = best_candidate(&others, env).is_some() && others.contains(&source);
+        if env.now < self.next_handover_at || !can_lead || !env.voters.contains(&source) {
+            return None;
+        }
+
+        env.directory.candidate_priority(source)?;
+        self.next_handover_at = env.now + env.lease_duration * TRANSFER_HANDOVER_LEASES;
+        Some(source)
+    }
+
     /// Returns the candidate that should lead instead, because a transfer that the term needs has failed.
     pub(super) fn successor(&mut self, rounds: &Rounds, env: &Env<'_>) -> Option<NodeId> {
         if env.now < self.next_handover_at {
             return None;
         }
 
-        let others = rounds.responsive().filter(|id| *id != env.me && env.reachable_boot(*id).is_some());
-        let others: Vec<NodeId> = others.collect();
+        let others: Vec<NodeId> = responsive_others(rounds, env).collect();
         let best = best_candidate(&others, env)?;
 
         let untried = others.iter().filter(|id| env.voters.contains(id) && !self.tried.contains(id));
@@ -48,6 +65,10 @@ impl FailedTransfers {
         self.next_handover_at = env.now + env.lease_duration * TRANSFER_HANDOVER_LEASES;
         Some(successor)
     }
+}
+
+fn responsive_others(rounds: &Rounds, env: &Env<'_>) -> impl Iterator<Item = NodeId> {
+    rounds.responsive().filter(|id| *id != env.me && env.reachable_boot(*id).is_some())
 }
 
 /// The voters that have stored this term's promise, each with the time from which it counts as a better

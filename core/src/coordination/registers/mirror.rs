@@ -1,12 +1,8 @@
 //! A member's copy of a watched prefix, and the pure rules by which updates apply to it (rule I18).
 
-use alloc::string::String;
-use alloc::vec::Vec;
-
 use serde::Serialize;
 
 use super::message::{Span, Stamp};
-use crate::api::register::Register;
 use crate::api::rows::Rows;
 use crate::base::id::Version;
 
@@ -30,14 +26,9 @@ pub(super) struct Mirror {
 
 impl Mirror {
     /// Applies the result of a confirmed read, which has started at the state `since`.
-    pub(super) fn on_read(
-        &mut self,
-        since: Option<Stamp>,
-        span: Option<Span>,
-        rows: Vec<(String, Register)>,
-    ) -> Fit {
+    pub(super) fn on_read(&mut self, since: Option<Stamp>, span: Option<Span>, rows: Rows) -> Fit {
         if let Some(span) = span.filter(|span| span.after.is_some()) {
-            return self.on_changes(span, rows);
+            return self.on_changes(span, &rows);
         }
 
         // A list is later than the state at its start, even after a recovery. Changes since then may be later still.
@@ -52,14 +43,13 @@ impl Mirror {
         }
 
         self.stamp = span.map(|span| span.stamp);
-        let versions = rows.iter().map(|(_, register)| register.version);
-        self.version = self.stamp.map_or_else(|| versions.fold(self.version, Version::max), Stamp::version);
-        self.rows = rows.into_iter().collect();
+        self.version = self.stamp.map_or_else(|| self.version.max(rows.newest()), Stamp::version);
+        self.rows = rows;
         Fit::Reached
     }
 
     /// Applies the changes of a span. They also fit any state of the same term that lies within it.
-    pub(super) fn on_changes(&mut self, span: Span, changes: Vec<(String, Register)>) -> Fit {
+    pub(super) fn on_changes(&mut self, span: Span, changes: &Rows) -> Fit {
         let Some((own, after)) = self.stamp.zip(span.after) else { return Fit::Unrelated };
         let shares_term = own.shares_term(span.stamp);
         if shares_term && own >= span.stamp {
@@ -70,11 +60,11 @@ impl Mirror {
         }
 
         let mut rows = self.rows.clone();
-        for (key, register) in changes {
-            if register.version == Version::default() {
-                rows.remove(&key);
+        for row in changes.iter() {
+            if row.register.version == Version::default() {
+                rows.remove(&row.key);
             } else {
-                rows.insert(key, register);
+                rows.insert_shared(row);
             }
         }
 

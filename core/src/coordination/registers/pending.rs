@@ -8,6 +8,8 @@ use super::env::{Env, WatchResult};
 use super::message::{Ballot, Message, Reader, Span};
 use super::queue::OVERLOAD_WAIT_DIVISOR;
 use crate::api::register::{RegisterError, RegisterRequest, RegisterResponse};
+use crate::api::register_snapshot::RegisterSnapshot;
+use crate::api::rows::Rows;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::coordination::requests::RegisterLane;
@@ -146,11 +148,24 @@ impl PendingRequest {
         }
 
         match self.reader {
-            Reader::Application => env.complete(self.id, result),
+            Reader::Application | Reader::Snapshot => env.complete(self.id, result),
             Reader::Watch { .. } => {
                 env.out.watch_results.push(WatchResult { id: self.id, span: self.span, result })
             }
         }
+    }
+
+    pub(super) fn report_rows(&mut self, rows: Rows, env: &mut Env<'_>) {
+        let response = if self.reader == Reader::Application {
+            RegisterResponse::List(rows.to_vec())
+        } else {
+            RegisterResponse::Snapshot(RegisterSnapshot {
+                version: rows.newest(),
+                rows,
+                previous: Rows::default(),
+            })
+        };
+        self.report(Ok(response), env);
     }
 
     /// Reports an error that promises no effect, unless a fenced read has already recorded its token.

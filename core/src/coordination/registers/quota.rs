@@ -8,7 +8,7 @@ use super::env::Env;
 use super::message::{Change, Outcome, ReplicaSet};
 use super::table::{TABLE_BYTES_MAX, Table, row_bytes};
 use crate::api::register::{Fence, RegisterRequest};
-use crate::base::limits::{REGISTERS_QUOTA_MAX, REGISTERS_RESERVE_BYTES, SHORT_REGISTER_BYTES};
+use crate::base::limits::{REGISTERS_RESERVE_BYTES, SHORT_REGISTER_BYTES};
 
 /// The key of a schedule's record is this prefix, followed by the name of the schedule and of its lock.
 pub const SCHEDULE_PREFIX: &str = "bruit.schedule/";
@@ -17,7 +17,7 @@ pub const RUN_REQUEST_PREFIX: &str = "bruit.run-now/";
 const RECORD_PREFIXES: [&str; 2] = [SCHEDULE_PREFIX, RUN_REQUEST_PREFIX];
 
 /// A replica of 0.2.0 applies no entry to a larger table.
-const BYTES_MAX_WITHOUT_RESERVE: usize = REGISTERS_QUOTA_MAX as usize;
+const OUTDATED_BYTES_MAX: usize = 4 << 20;
 const RESERVE_BYTES: usize = REGISTERS_RESERVE_BYTES as usize;
 
 /// Returns whether a key belongs to one of bruit's own records.
@@ -34,8 +34,9 @@ pub fn bytes_against_quota(bytes: usize, record_bytes: usize) -> usize {
 
 /// Returns whether a table takes more than four fifths of the quota. That lasts down to three quarters, so that a
 /// size near the threshold causes no stream of gossip.
-pub(super) const fn is_nearly_full(table: &Table, was_nearly_full: bool, env: &Env<'_>) -> bool {
-    let quota = env.settings.quota_bytes as usize;
+pub(super) fn is_nearly_full(table: &Table, was_nearly_full: bool, env: &Env<'_>) -> bool {
+    let may_be_limited = table.bytes() > OUTDATED_BYTES_MAX / 2;
+    let quota = if may_be_limited { Room::of(table, env).quota } else { env.settings.quota_bytes as usize };
     table.bytes() > quota - quota / if was_nearly_full { 4 } else { 5 }
 }
 
@@ -92,27 +93,31 @@ impl Room {
 
         let quota = env.settings.quota_bytes as usize;
         if support.clone().any(|has_reserve| has_reserve == Some(false)) {
-            let total = BYTES_MAX_WITHOUT_RESERVE;
+            let total = OUTDATED_BYTES_MAX;
             return Self { quota: quota.min(total - RESERVE_BYTES), total };
         }
 
-        // A voter without a record may be outdated too, unless an earlier leader has already used the reserve.
-        let may_exceed = table.bytes() > BYTES_MAX_WITHOUT_RESERVE || support.all(|known| known.is_some());
-        Self { quota, total: if may_exceed { TABLE_BYTES_MAX } else { BYTES_MAX_WITHOUT_RESERVE } }
+        // A voter without a record may be outdated too, unless an earlier leader has already exceeded its limit.
+        let may_exceed = table.bytes() > OUTDATED_BYTES_MAX || support.all(|known| known.is_some());
+        Self { quota, total: if may_exceed { TABLE_BYTES_MAX } else { OUTDATED_BYTES_MAX } }
     }
 }
 
-/// Returns a size after some changes, given its value before them and the keys that it counts. Their keys are
-/// distinct, and their prefixes come first, in order, and do not overlap.
-fn bytes_after(mut bytes: usize, rows: &[Change], table: &Table, counts: fn(&str) -> bool) -> usize {
+/// Returns the size of the registers with a prefix after some changes. Their keys are distinct, and their prefixes
+/// come first, in order, and do not overlap.
+fn bytes_after(counted: &str, rows: &[Change], table: &Table) -> usize {
+    let mut bytes = if counted.is_empty() { table.bytes() } else { table.bytes_with_prefix(counted) };
     let mut prefixes: Vec<&String> = Vec::new();
     for change in rows {
         if let Change::DeletePrefix(prefix) = change {
-            let deleted = table.replaced_by(change).filter(|(key, _)| counts(key));
-            bytes -= deleted.map(|(key, register)| row_bytes(key, Some(&register.value))).sum::<usize>();
+            if prefix.starts_with(counted) {
+                bytes -= table.bytes_with_prefix(prefix);
+            } else if counted.starts_with(prefix) {
+                bytes = 0;
+            }
             prefixes.push(prefix);
         } else if let Change::Row { key, value } = change
-            && counts(key)
+            && key.starts_with(counted)
         {
             let earlier = &prefixes[..prefixes.partition_point(|prefix| *prefix <= key)];
             let is_deleted = earlier.last().is_some_and(|prefix| key.starts_with(*prefix));
@@ -131,14 +136,18 @@ pub(super) fn check_quota(
     table: &Table,
     env: &Env<'_>,
 ) -> Result<(), Outcome> {
-    let bytes = bytes_after(table.bytes(), rows, table, |_| true);
-    if bytes <= (env.settings.quota_bytes as usize).min(BYTES_MAX_WITHOUT_RESERVE - RESERVE_BYTES) {
+    let bytes = bytes_after("", rows, table);
+    if bytes <= (env.settings.quota_bytes as usize).min(OUTDATED_BYTES_MAX - RESERVE_BYTES) {
         return Ok(());
     }
 
     let room = Room::of(table, env);
+    if bytes <= room.quota.min(room.total - RESERVE_BYTES) {
+        return Ok(());
+    }
+
     let records_before = RECORD_PREFIXES.iter().map(|prefix| table.bytes_with_prefix(prefix)).sum();
-    let records = bytes_after(records_before, rows, table, is_record);
+    let records = RECORD_PREFIXES.iter().map(|prefix| bytes_after(prefix, rows, table)).sum();
 
     if purpose == Purpose::Application {
         let before = bytes_against_quota(table.bytes(), records_before);

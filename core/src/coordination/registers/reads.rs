@@ -6,7 +6,11 @@ use super::message::{Blob, Outcome, Reader, SPAN_BYTES, Span, Stamp};
 use super::replica::Replica;
 use super::sessions::{QueuedRequest, Sessions};
 use super::uploads::Uploads;
+use crate::api::rows::Rows;
 use crate::base::id::NodeId;
+
+/// Changes are collected in one step, so a watch that has missed more gets a list.
+const CHANGE_BYTES_MAX: usize = 8 << 20;
 
 /// Returns the result of a read while no table exists.
 pub(super) fn read_nothing(queued: &QueuedRequest) -> Outcome {
@@ -15,8 +19,8 @@ pub(super) fn read_nothing(queued: &QueuedRequest) -> Outcome {
         Reader::Watch { .. } => {
             Outcome::Changes { span: Span { after: None, stamp: Stamp::default(), count: 0 }, rows }
         }
-        Reader::Application if queued.request.is_list() => Outcome::Listed(rows),
-        Reader::Application => Outcome::Value(None),
+        Reader::Application | Reader::Snapshot if queued.request.is_list() => Outcome::Listed(rows),
+        Reader::Application | Reader::Snapshot => Outcome::Value(None),
     }
 }
 
@@ -39,13 +43,14 @@ impl Reads<'_> {
     fn read(mut self, queued: &QueuedRequest, env: &mut Env<'_>) -> Option<Outcome> {
         let (member, key) = (queued.client.member, &queued.request.key);
         if let Reader::Watch { since } = queued.reader {
-            let (span, list) = self.changes(key, since);
-            return self.offer(member, list, SPAN_BYTES, env).map(|rows| Outcome::Changes { span, rows });
+            let (span, rows) = self.changes(key, since);
+            return self.offer(member, rows, SPAN_BYTES, env).map(|rows| Outcome::Changes { span, rows });
         }
 
         if queued.request.is_list() {
-            let list = FrozenList::of_page(self.replica.table.rows(), key, queued.request.page());
-            return self.offer(member, list, 0, env).map(Outcome::Listed);
+            let (after, count) = queued.request.page();
+            let rows = self.replica.table.rows().page(key, after, count);
+            return self.offer(member, rows, 0, env).map(Outcome::Listed);
         }
 
         let register = self.replica.table.get(key);
@@ -54,40 +59,43 @@ impl Reads<'_> {
     }
 
     /// Returns the changes of a prefix since a state, or else all its rows.
-    fn changes(&self, prefix: &str, since: Option<Stamp>) -> (Span, FrozenList) {
+    fn changes(&self, prefix: &str, since: Option<Stamp>) -> (Span, Rows) {
         let Replica { table, changes, .. } = self.replica;
         let after = since.filter(|since| changes.leads_to(*since, table.stamp));
-        let span = Span { after, stamp: table.stamp, count: table.rows().extent(prefix, usize::MAX).1.rows };
+        let (_, all) = table.rows().extent(prefix, usize::MAX);
+        let span = Span { after, stamp: table.stamp, count: all.rows };
 
         // Deletions can make the changes larger than any download.
-        let all = FrozenList::new(table.rows(), prefix);
-        match after.and_then(|after| changes.changes(table.rows(), prefix, after, all.len())) {
-            Some(rows) => (span, FrozenList::of_all(rows)),
-            None => (Span { after: None, ..span }, all),
+        match after
+            .and_then(|after| changes.changes(table.rows(), prefix, after, all.bytes.min(CHANGE_BYTES_MAX)))
+        {
+            Some(rows) => (span, rows),
+            None => (Span { after: None, ..span }, table.rows().page(prefix, None, usize::MAX)),
         }
     }
 
     /// Returns a list as it is sent, or `None` if its member has no room for it.
-    fn offer(
-        &mut self,
-        member: NodeId,
-        list: FrozenList,
-        extra_bytes: usize,
-        env: &mut Env<'_>,
-    ) -> Option<Blob> {
-        if list.len() + extra_bytes <= env.limits.inline_bytes {
+    fn offer(&mut self, member: NodeId, rows: Rows, extra_bytes: usize, env: &mut Env<'_>) -> Option<Blob> {
+        let len = rows.size().bytes;
+        if member == env.me {
+            let is_short = len + extra_bytes <= env.limits.inline_bytes;
+            return (is_short || self.has_room_for_long_result(member, env)).then_some(Blob::Local(rows));
+        }
+
+        let list = FrozenList::new(rows);
+        if len + extra_bytes <= env.limits.inline_bytes {
             Some(Blob::Inline(list.encode()))
-        } else if member == env.me || list.len() <= env.limits.long_list_bytes && env.has_channel(member) {
+        } else if len <= env.limits.long_list_bytes && env.has_channel(member) {
             self.has_room_for_long_result(member, env).then(|| Blob::Inline(list.encode()))
         } else {
-            self.uploads.offer_list(member, list, self.replica.written_bytes, env)
+            self.uploads.offer_list(member, list, self.replica.tail.written_bytes, env)
         }
     }
 
     fn has_room_for_long_result(&self, member: NodeId, env: &Env<'_>) -> bool {
         let unsent_bytes = self.sessions.unsent_long_bytes(member, env);
         if member == env.me {
-            // The leader's own results are copied at once, which takes time and memory.
+            // The leader's own results may be copied at once, which takes time and memory.
             return unsent_bytes < env.limits.upload_bytes / 2;
         }
         env.has_room_for_long_result(member, unsent_bytes)

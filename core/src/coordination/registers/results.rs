@@ -5,15 +5,13 @@
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use core::task::Poll;
 
 use serde::Serialize;
 
 use super::env::{Env, RetryTimer};
-use super::list::decode_list;
+use super::list::ListReader;
 use super::pending::PendingRequest;
-use super::transfer::Download;
-use crate::api::register::RegisterResponse;
+use super::transfer::{Download, Fetched};
 
 /// A former leader may finish a download, unless it is silent for this many response timeouts.
 const FORMER_LEADER_TIMEOUTS: u32 = 4;
@@ -27,7 +25,7 @@ pub(super) enum Next {
 #[derive(Clone, Debug, Default, Serialize)]
 #[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct LongResults {
-    downloads: Vec<(PendingRequest, Download)>,
+    downloads: Vec<(PendingRequest, Download, ListReader)>,
     /// The reads that must run again. One does so for each long result that arrives, and one at each retry.
     deferred: VecDeque<PendingRequest>,
     arrivals: usize,
@@ -40,11 +38,11 @@ impl LongResults {
     }
 
     pub(super) fn requests(&self) -> impl Iterator<Item = &PendingRequest> {
-        self.downloads.iter().map(|(pending, _)| pending).chain(&self.deferred)
+        self.downloads.iter().map(|(pending, ..)| pending).chain(&self.deferred)
     }
 
     pub(super) fn downloads(&mut self) -> impl Iterator<Item = &mut Download> {
-        self.downloads.iter_mut().map(|(_, download)| download)
+        self.downloads.iter_mut().map(|(_, download, _)| download)
     }
 
     pub(super) const fn is_downloading(&self) -> bool {
@@ -53,7 +51,7 @@ impl LongResults {
 
     pub(super) fn download(&mut self, mut pending: PendingRequest, download: Download) {
         pending.transferred_parts.get_or_insert(0);
-        self.downloads.push((pending, download));
+        self.downloads.push((pending, download, ListReader::default()));
     }
 
     pub(super) fn defer(&mut self, mut pending: PendingRequest) {
@@ -73,20 +71,20 @@ impl LongResults {
     }
 
     pub(super) fn cancel(&mut self, id: u64) {
-        self.downloads.retain(|(pending, _)| pending.id != id);
+        self.downloads.retain(|(pending, ..)| pending.id != id);
         self.deferred.retain(|pending| pending.id != id);
     }
 
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = PendingRequest> + use<> {
         let Self { downloads, deferred, .. } = core::mem::take(self);
-        downloads.into_iter().map(|(pending, _)| pending).chain(deferred)
+        downloads.into_iter().map(|(pending, ..)| pending).chain(deferred)
     }
 
     /// Reports the complete downloads, and returns the reads that need the client.
     pub(super) fn step(&mut self, env: &mut Env<'_>) -> Vec<Next> {
         let mut next = Vec::new();
-        for (pending, download) in core::mem::take(&mut self.downloads) {
-            next.extend(self.continue_download(pending, download, env).map(Next::Expire));
+        for (pending, download, rows) in core::mem::take(&mut self.downloads) {
+            next.extend(self.continue_download(pending, download, rows, env).map(Next::Expire));
         }
 
         while let Some(index) =
@@ -108,16 +106,24 @@ impl LongResults {
         &mut self,
         mut pending: PendingRequest,
         mut download: Download,
+        mut rows: ListReader,
         env: &mut Env<'_>,
     ) -> Option<PendingRequest> {
-        if let Poll::Ready(bytes) = download.poll(env) {
-            if let Some(rows) = bytes.and_then(|bytes| decode_list(&bytes)) {
-                pending.report(Ok(RegisterResponse::List(rows)), env);
-                self.on_arrived();
-            } else {
-                self.defer(pending);
+        match download.poll(env) {
+            Fetched::Piece(bytes) if rows.push(&bytes).is_some() => {}
+            Fetched::End(bytes) => {
+                if let Some(rows) = rows.push(&bytes).and_then(|()| rows.finish()) {
+                    pending.report_rows(rows, env);
+                    self.on_arrived();
+                } else {
+                    self.defer(pending);
+                }
+                return None;
             }
-            return None;
+            Fetched::Piece(_) | Fetched::Failed => {
+                self.defer(pending);
+                return None;
+            }
         }
 
         pending.on_downloaded(download.received_parts(), env);
@@ -132,7 +138,7 @@ impl LongResults {
         {
             self.defer(pending);
         } else {
-            self.downloads.push((pending, download));
+            self.downloads.push((pending, download, rows));
         }
         None
     }

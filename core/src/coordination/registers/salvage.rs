@@ -5,9 +5,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::codec::Codec;
-use super::disk::LogHeader;
+use super::list::ListReader;
+use super::log::{LogHeader, LogReader};
 use super::message::{Change, Entry, Stamp};
-use super::table::Table;
+use super::table::TableHead;
 use crate::api::register::Register;
 use crate::base::id::hash64;
 use crate::wire::Reader;
@@ -27,24 +28,22 @@ impl Salvage {
     /// [`Slot::RegistersLog`](crate::Slot::RegistersLog). Pass an empty slice for a missing slot.
     #[must_use]
     pub fn read(snapshot: &[u8], log: &[u8]) -> Self {
-        let table = Table::decode(snapshot).unwrap_or_default();
-        let registers = table.rows().iter().map(|row| (row.key.clone(), row.register.clone())).collect();
-        let mut salvage = Self { registers, has_gaps: false };
-
-        let mut reader = Reader::new(log);
-        let Some(header) = LogHeader::read(&mut reader) else { return salvage };
-        let mut stamp = table.stamp;
-        while let Some(entry) = Entry::read(&mut reader) {
-            // After a crash, the log can be older than the snapshot.
-            if entry.stamp > stamp {
-                salvage.has_gaps |= entry.previous != stamp;
-                stamp = entry.stamp;
-                salvage.apply(entry);
-            }
+        let mut reader = Reader::new(snapshot);
+        let mut rows = ListReader::default();
+        if TableHead::read(&mut reader).is_some() {
+            let _ = rows.push(reader.rest());
         }
 
-        salvage.has_gaps |= header.stamp.has_data() && stamp < header.stamp;
+        let mut salvage =
+            Self { registers: rows.into_readable().to_vec().into_iter().collect(), has_gaps: false };
+        salvage.has_gaps = replay(snapshot, log, |entry| salvage.apply(entry));
         salvage
+    }
+
+    /// Returns [`has_gaps`](Self::has_gaps) without decoding the registers.
+    #[must_use]
+    pub fn finds_gaps(snapshot: &[u8], log: &[u8]) -> bool {
+        replay(snapshot, log, drop)
     }
 
     fn apply(&mut self, entry: Entry) {
@@ -60,6 +59,23 @@ impl Salvage {
             }
         }
     }
+}
+
+/// Passes on the entries that follow a snapshot, and returns whether some are missing.
+fn replay(snapshot: &[u8], log: &[u8], mut apply: impl FnMut(Entry)) -> bool {
+    let Some(mut reader) = LogReader::new(log) else { return false };
+    let mut stamp = TableHead::read(&mut Reader::new(snapshot)).map(|head| head.stamp()).unwrap_or_default();
+
+    // The log may start before the snapshot.
+    let mut has_gaps = false;
+    for entry in &mut reader {
+        if entry.stamp > stamp {
+            has_gaps |= entry.previous != stamp;
+            stamp = entry.stamp;
+            apply(entry);
+        }
+    }
+    has_gaps || reader.header.stamp.has_data() && stamp < reader.header.stamp
 }
 
 /// What a driver knows about the writes that a restored [`Slot::RegistersLog`](crate::Slot::RegistersLog) is
@@ -80,10 +96,11 @@ impl LogLoss {
     /// empty if nothing of it remains.
     #[must_use]
     pub fn mark(self, log: &[u8]) -> Vec<u8> {
-        let mut reader = Reader::new(log);
-        let Some(mut header) = LogHeader::read(&mut reader) else {
+        let Some(mut reader) = LogReader::new(log) else {
             return LogHeader { stamp: Stamp::LOST, ..LogHeader::default() }.encode();
         };
+        reader.by_ref().for_each(drop);
+        let LogReader { mut header, header_at, .. } = reader;
 
         match self {
             Self::Possible => header.may_be_rolled_back = true,
@@ -93,6 +110,7 @@ impl LogLoss {
                 header.stamp = header.stamp.max(Stamp::LOST);
             }
         }
-        [&header.encode(), reader.rest()].concat()
+        let header = header.encode();
+        [&log[..header_at], &header, &log[header_at + header.len()..]].concat()
     }
 }

@@ -7,15 +7,14 @@ use serde::Serialize;
 
 use super::codec::{Codec, codec};
 use super::env::Env;
+use super::list::{FrozenList, ListReader};
 use super::message::{Change, Entry, Outcome, ReplicaSet, Stamp, are_valid_sets};
 use crate::api::expect::Expect;
 use crate::api::register::{Fence, Register, RegisterOp, RegisterRequest};
-use crate::api::rows::Rows;
+use crate::api::rows::{Rows, Size};
 use crate::api::write::WriteKind;
 use crate::base::id::Version;
-use crate::base::limits::{
-    FENCES_MAX, LOCK_TOKENS, REGISTER_BYTES_MAX, REGISTERS_QUOTA_MAX, REGISTERS_RESERVE_BYTES,
-};
+use crate::base::limits::{FENCES_MAX, LOCK_TOKENS, REGISTERS_QUOTA_MAX, REGISTERS_RESERVE_BYTES};
 use crate::base::sorted::SortedMap;
 use crate::wire::Reader;
 
@@ -24,6 +23,11 @@ pub(super) const TABLE_BYTES_MAX: usize = (REGISTERS_QUOTA_MAX + REGISTERS_RESER
 
 /// The overhead in bytes that each register counts towards the quota.
 pub const ROW_BYTES: usize = 24;
+
+/// The deletion of a prefix remembers at most this many of its keys, so that its cost stays small.
+const DELETED_KEYS_MAX: usize = 8_192;
+/// A reader copies what it decodes, and this much stays in the cache.
+const DECODED_PIECE_BYTES: usize = 256 << 10;
 
 /// The highest fencing token of one lock.
 #[derive(Clone, Copy, Debug, Serialize)]
@@ -44,13 +48,49 @@ pub(super) struct Table {
     /// The highest token of any evicted fence. A lock without a fence needs at least this token.
     evicted_token: u64,
     fences: SortedMap<u64, StoredFence>,
-    /// The size of the rows, as counted against the quota and the reserve.
-    bytes: usize,
     rows: Rows,
 }
 
 codec!(struct StoredFence { token, used_at });
-codec!(struct Table { origin, stamp, sets, evicted_token, fences, bytes, rows });
+
+/// An encoded table up to its rows.
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
+pub(super) struct TableHead {
+    /// The table without its rows.
+    table: Table,
+    bytes: usize,
+    keys: usize,
+}
+
+impl TableHead {
+    pub(super) fn read(reader: &mut Reader<'_>) -> Option<Self> {
+        let table = Table {
+            origin: Codec::read(reader)?,
+            stamp: Codec::read(reader)?,
+            sets: Codec::read(reader)?,
+            evicted_token: Codec::read(reader)?,
+            fences: Codec::read(reader)?,
+            rows: Rows::default(),
+        };
+        Some(Self { table, bytes: Codec::read(reader)?, keys: Codec::read(reader)? })
+    }
+
+    pub(super) const fn stamp(&self) -> Stamp {
+        self.table.stamp
+    }
+
+    /// Returns the table, if it is consistent.
+    pub(super) fn with_rows(self, rows: Rows) -> Option<Table> {
+        let table = Table { rows, ..self.table };
+        (table.is_valid() && (table.bytes(), table.keys()) == (self.bytes, self.keys)).then_some(table)
+    }
+}
+
+/// Returns what rows of this size count against the quota and the reserve.
+pub(super) const fn rows_bytes(size: Size) -> usize {
+    size.rows * ROW_BYTES + size.payload
+}
 
 pub(super) fn row_bytes(key: &str, value: Option<&[u8]>) -> usize {
     value.map_or(0, |value| ROW_BYTES + key.len() + value.len())
@@ -97,27 +137,47 @@ impl Table {
         &self.rows
     }
 
-    pub(super) const fn bytes(&self) -> usize {
-        self.bytes
+    pub(super) fn bytes(&self) -> usize {
+        rows_bytes(self.rows.size())
     }
 
     /// Returns an upper bound for the size of the encoded table.
     pub(super) fn snapshot_bytes(&self) -> usize {
-        1_024 + self.bytes + self.fences.len() * size_of::<(u64, StoredFence)>()
+        1_024 + self.bytes() + self.fences.len() * size_of::<(u64, StoredFence)>()
+    }
+
+    /// Returns a snapshot that later changes leave alone. Its rows are encoded only on demand.
+    pub(super) fn freeze(&self) -> FrozenList {
+        let mut head = Vec::new();
+        self.origin.write(&mut head);
+        self.stamp.write(&mut head);
+        self.sets.write(&mut head);
+        self.evicted_token.write(&mut head);
+        self.fences.write(&mut head);
+        self.bytes().write(&mut head);
+        self.keys().write(&mut head);
+        FrozenList::new(self.rows.clone()).preceded_by(head)
+    }
+
+    /// Decodes a whole snapshot, if it is consistent.
+    pub(super) fn decode(snapshot: &[u8]) -> Option<Self> {
+        let mut reader = Reader::new(snapshot);
+        let head = TableHead::read(&mut reader)?;
+
+        let mut rows = ListReader::default();
+        for piece in reader.rest().chunks(DECODED_PIECE_BYTES) {
+            rows.push(piece)?;
+        }
+        head.with_rows(rows.finish()?)
     }
 
     /// Returns whether the table is larger than any correct leader would make it.
     pub(super) fn is_oversized(&self) -> bool {
-        self.bytes > TABLE_BYTES_MAX || self.fences.len() > FENCES_MAX
+        self.bytes() > TABLE_BYTES_MAX || self.fences.len() > FENCES_MAX
     }
 
-    /// Returns whether a decoded table is consistent.
     pub(super) fn is_valid(&self) -> bool {
-        let mut sizes = self.rows.iter().map(|row| row_bytes(&row.key, Some(&row.register.value)));
-        let has_valid_rows = sizes.clone().sum::<usize>() == self.bytes
-            && sizes.all(|size| size <= ROW_BYTES + REGISTER_BYTES_MAX);
-
-        has_valid_rows && self.stamp.is_valid() && are_valid_sets(&self.sets)
+        self.stamp.is_valid() && are_valid_sets(&self.sets)
     }
 
     /// Returns the id of the table, or 0 if a leader of 0.1.3 has created the table or evicted its id.
@@ -142,6 +202,10 @@ impl Table {
     /// are usually uncommitted, but restored voters can also outvote acknowledged writes. The copy is judged
     /// as it was before the `proposals`.
     pub(super) fn has_changes_beyond(&self, next: &Self, proposals: Option<&Proposals>) -> bool {
+        if next.stamp.ballot == self.stamp.ballot {
+            return false;
+        }
+
         let overwritten = proposals.into_iter().flat_map(|proposals| &proposals.overwritten);
         let current = self.rows.iter().map(|row| (&row.key, row.register.version));
         let mut versions = current
@@ -157,7 +221,7 @@ impl Table {
 
         let index = proposals.map_or(self.stamp, |proposals| proposals.after).index;
         let is_longer = next.stamp.index < index && !self.is_contained_in(next);
-        next.stamp.ballot != self.stamp.ballot && (is_longer || lacks_latest || versions.any(is_set_back))
+        is_longer || lacks_latest || versions.any(is_set_back)
     }
 
     /// Adds an entry that is about to be applied to the `earlier` proposals.
@@ -170,7 +234,7 @@ impl Table {
         proposals
     }
 
-    /// Returns the registers that a change overwrites or deletes.
+    /// Returns the registers that a change overwrites or deletes, up to [`DELETED_KEYS_MAX`].
     pub(super) fn replaced_by<'a>(
         &'a self,
         change: &'a Change,
@@ -180,7 +244,7 @@ impl Table {
             Change::DeletePrefix(prefix) => (None, Some(prefix)),
             Change::Fence(_) | Change::EvictFence(_) | Change::Sets(_) | Change::Origin(_) => (None, None),
         };
-        let rows = prefix.into_iter().flat_map(|prefix| self.rows.with_prefix(prefix));
+        let rows = prefix.into_iter().flat_map(|prefix| self.rows.with_prefix(prefix).take(DELETED_KEYS_MAX));
         single.into_iter().chain(rows.map(|row| (&row.key, &row.register)))
     }
 
@@ -204,22 +268,11 @@ impl Table {
 
         for change in entry.changes {
             match change {
-                Change::Row { key, value } => {
-                    self.bytes += row_bytes(&key, value.as_deref());
-                    let old = match value {
-                        Some(value) => {
-                            self.rows.insert(key, Register { value, version: self.stamp.version() })
-                        }
-                        None => self.rows.remove(&key),
-                    };
-                    self.bytes -= old.map_or(0, |old| row_bytes(&old.key, Some(&old.register.value)));
+                Change::Row { key, value: Some(value) } => {
+                    self.rows.insert(key, Register { value, version: self.stamp.version() });
                 }
-                Change::DeletePrefix(prefix) => {
-                    for row in self.rows.with_prefix(&prefix).cloned().collect::<Vec<_>>() {
-                        self.rows.remove(&row.key);
-                        self.bytes -= row_bytes(&row.key, Some(&row.register.value));
-                    }
-                }
+                Change::Row { key, value: None } => _ = self.rows.remove(&key),
+                Change::DeletePrefix(prefix) => self.rows.remove_prefix(&prefix),
                 Change::Fence(Fence { lock, token }) => {
                     self.fences.insert(lock, StoredFence { token, used_at: self.stamp.index });
                 }
@@ -340,18 +393,8 @@ impl Table {
     }
 
     pub(super) fn bytes_with_prefix(&self, prefix: &str) -> usize {
-        self.rows.with_prefix(prefix).map(|row| row_bytes(&row.key, Some(&row.register.value))).sum()
+        rows_bytes(self.rows.extent(prefix, usize::MAX).1)
     }
-}
-
-/// Decodes consecutive log entries. Returns `None` if one of them is invalid.
-pub(super) fn decode_entries(bytes: &[u8]) -> Option<Vec<Entry>> {
-    let mut reader = Reader::new(bytes);
-    let mut entries = Vec::new();
-    while reader.remaining() > 0 {
-        entries.push(Entry::read(&mut reader).filter(Entry::is_valid)?);
-    }
-    Some(entries)
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ mod quota;
 mod random;
 mod requests;
 mod retries;
+mod sizes;
 mod timeouts;
 mod voters;
 mod watches;

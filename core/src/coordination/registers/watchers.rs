@@ -177,8 +177,7 @@ fn answer(
     }
 
     let span = Span { after: Some(since), stamp: *stamp, count: rows.extent(prefix, usize::MAX).1.rows };
-    let message =
-        Message::Changed { prefix: prefix.into(), span, rows: FrozenList::of_all(changes).encode() };
+    let message = Message::Changed { prefix: prefix.into(), span, rows: FrozenList::new(changes).encode() };
     if is_long {
         env.send_long(member, RegisterLane::Values, message, env.now + env.lease_duration);
         return Read::InChannel { since, sent_at: env.now };

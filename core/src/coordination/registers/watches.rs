@@ -144,7 +144,7 @@ impl Watch {
         env: &mut Env<'_>,
     ) {
         let ConfirmedRead::Running { started_at, since, .. } = self.confirmed_read else { return };
-        let Ok(RegisterResponse::List(rows)) = result else {
+        let Ok(RegisterResponse::Snapshot(RegisterSnapshot { rows, .. })) = result else {
             self.confirmed_read = ConfirmedRead::Due(env.now + env.lease_duration / RENEWAL_DIVISOR);
             return self.report_error(prefix, result.err().unwrap_or(RegisterError::Unknown), env);
         };
@@ -252,9 +252,9 @@ impl Watches {
 
     pub(super) fn on_changed(&mut self, prefix: &str, span: Span, rows: &[u8], env: &mut Env<'_>) {
         let Some((watch, rows)) = self.following(prefix).zip(decode_list(rows)) else { return };
-        let is_held = rows.is_empty();
+        let is_held = rows.size().rows == 0;
         let previous = watch.mirror.rows.clone();
-        let fit = watch.mirror.on_changes(span, rows);
+        let fit = watch.mirror.on_changes(span, &rows);
         watch.report_snapshot(prefix, previous, env);
 
         if watch.mirror.stamp.is_none() {

@@ -45,9 +45,11 @@ pub(super) fn take_rows(
             let rows = last.into_iter().map(|(key, value)| Change::Row { key, value });
             prefixes.into_iter().map(Change::DeletePrefix).chain(rows).collect()
         }
-        RegisterOp::Get | RegisterOp::List | RegisterOp::ListFirst(_) | RegisterOp::ListAfter { .. } => {
-            Vec::new()
-        }
+        RegisterOp::Get
+        | RegisterOp::List
+        | RegisterOp::Snapshot
+        | RegisterOp::ListFirst(_)
+        | RegisterOp::ListAfter { .. } => Vec::new(),
     };
 
     check_quota(purpose, &rows, table, env)?;

@@ -10,14 +10,15 @@ impl Kv {
             return 0;
         }
 
-        let flush = self.disk.durability.request_flush();
+        let flush = self.disk.log.request_flush();
         self.continue_flush(cx);
         flush
     }
 
     /// Writes the changes for which a flush waits, once the disk is free.
     pub(crate) fn continue_flush(&mut self, cx: &mut Ctx<'_>) {
-        if self.disk.durability.is_write_due() {
+        self.disk.log.empty_retired_slots(cx);
+        if self.disk.log.is_write_due() {
             self.write_changes(cx);
         }
     }

@@ -57,10 +57,6 @@ impl SavedValues {
         self.0.remove(key);
     }
 
-    pub(super) fn item<'a>(&'a self, key: &'a Key, wall_clock: u64) -> Option<KvItem<'a>> {
-        Some(self.0.get(key)?.item(key, wall_clock))
-    }
-
     pub(super) fn items(&self, wall_clock: u64) -> impl Iterator<Item = KvItem<'_>> {
         self.0.iter().map(move |(key, saved)| saved.item(key, wall_clock))
     }

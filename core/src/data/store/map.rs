@@ -263,15 +263,15 @@ impl Map {
         Some(copy)
     }
 
-    /// Encodes all entries for the disk, including the withheld ones. `salt` changes the bytes, but no entry.
-    pub(super) fn encode_all(&self, salt: u64, now: Time) -> Vec<u8> {
+    /// Encodes all entries for the disk, including the withheld ones.
+    pub(super) fn encode_all(&self, now: Time) -> Vec<u8> {
         let mut writer = SegmentWriter::new(0);
         for (key, entry) in self.by_version() {
             writer.push(&Part { version: entry.version.max(1), ..entry.part(key, now) });
         }
 
         let version = self.version.max(1);
-        writer.finish(self.floor, version, version + salt % (1 << 62))
+        writer.finish(self.floor, version, version)
     }
 
     /// Moves the map to another epoch of its owner.

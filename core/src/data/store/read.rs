@@ -308,7 +308,7 @@ impl<'a> Maps<'a> {
     /// answered this number. That is true at once if this node's map is not persisted.
     #[must_use]
     pub const fn is_stored(self, flush: u64) -> bool {
-        self.store.local.disk.durability.is_stored(flush)
+        self.store.local.disk.log.is_stored(flush)
     }
 
     /// Returns the current memory use of the member maps.

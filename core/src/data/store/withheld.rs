@@ -198,7 +198,7 @@ impl Store {
         let segment = match entries {
             Some(map) if map.version > received => map.encode_segment(received, limit, cx.now),
             // An empty response stops the requests.
-            _ => Map::new(0, self.secret).encode_all(0, cx.now),
+            _ => Map::new(0, self.secret).encode_all(cx.now),
         };
         let bytes = [&Segment::WITHHELD_PREFIX[..], &segment].concat();
         let id = StoreWrite::for_content(owner, epoch, self.rng.next_u64(), &bytes);

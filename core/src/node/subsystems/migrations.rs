@@ -10,6 +10,7 @@
 //! | A forced roster without a stored use of the registers | `RegisterUse::implied_by` |
 //! | A snapshot in place of a lost table | `Replica::drop_placeholder` |
 //! | A table without an id | `Table::id` |
+//! | Changes in `kv-recent.slot`, `kv-latest.slot` and `map-recent.slot` | `Kv::restore`, `MapFiles::add_changes` |
 
 use alloc::vec::Vec;
 

@@ -70,8 +70,8 @@ fn restored_kv_slot_with_out_of_range_timestamp_is_refused() {
 
     for slot in [Slot::KvRecent, Slot::KvLatest] {
         let with_changes = |stamp| {
-            let tables = [KvChanges::hash_of(&kv_table(1))].into_iter();
-            vec![(Slot::Kv, kv_table(1)), (slot, KvChanges::bytes(tables, &kv_table(stamp)))]
+            let table = KvChanges::hash_of(&kv_table(1)).to_le_bytes();
+            vec![(Slot::Kv, kv_table(1)), (slot, [&[1], &table[..], &kv_table(stamp)].concat())]
         };
         assert_eq!(refused(with_changes(last + 1)), Some(slot));
         assert_eq!(refused(with_changes(last)), None);

@@ -8,9 +8,9 @@ use bruit::internal::text::decode;
 
 /// The maximum size of a configuration file or a roster file.
 pub(crate) const FILE_BYTES_MAX: u64 = 1 << 20;
-/// The maximum size of an export that is decoded as a whole.
+/// The maximum size of an export that is decoded as a whole. etcd's has about twice the size of short values.
 #[cfg(unix)]
-pub(crate) const DOCUMENT_BYTES_MAX: u64 = 256 << 20;
+pub(crate) const DOCUMENT_BYTES_MAX: u64 = 1 << 30;
 
 /// Returns the name by which error messages refer to an input.
 pub(crate) fn name(path: &Path) -> String {

@@ -382,7 +382,7 @@ pub(crate) enum ClientCommand {
     /// Read and write keys with compare-and-set and fencing.
     ///
     /// Registers are linearizable: a write succeeds once a majority of the voters has stored it, and every
-    /// later read returns it. Use them for checkpoints, counters and pointers. They hold 4 MiB, and need
+    /// later read returns it. Use them for checkpoints, counters and pointers. They hold 64 MiB, and need
     /// --voters.
     ///
     /// Exit codes: 0 success, 1 rejected (such as not found, conflict or fenced), 2 no agent reachable, 3

@@ -1,7 +1,7 @@
 //! The client side of the control socket: finds the agent, sends requests and reads responses.
 
 use std::io;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,6 +17,7 @@ use crate::base::output::print;
 use crate::base::output::warn;
 use crate::base::paths;
 use crate::base::paths::ignore_disconnect;
+use crate::base::register::RegisterView;
 use crate::protocol::refusal::Code;
 use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Reply, Request};
 
@@ -140,6 +141,32 @@ impl<'a> Agent<'a> {
                 Some(_) | None => return Ok(line),
             }
         }
+    }
+
+    /// Like [`Self::response_line`], but passes on each register of a list as it arrives. The line lacks them.
+    pub(crate) fn streamed_response_line(
+        &mut self,
+        within: Option<Duration>,
+        on_register: &mut dyn FnMut(RegisterView),
+    ) -> Result<String, Failure> {
+        const START: &str = r#"{"ok":{"registers":["#;
+        let failed = |error: io::Error| connection_failure(&error, within);
+        ignore_disconnect(self.stream.set_read_timeout(within)).map_err(failed)?;
+
+        // Every response is longer than this start.
+        let mut start = Vec::new();
+        self.reader.by_ref().take(START.len() as u64).read_to_end(&mut start).map_err(failed)?;
+        while start == START.as_bytes() {
+            match self.reader.fill_buf().map_err(failed)?.first() {
+                Some(b',') => self.reader.consume(1),
+                Some(b']') | None => break,
+                Some(_) => {
+                    let mut json = serde_json::Deserializer::from_reader(&mut self.reader);
+                    on_register(RegisterView::deserialize(&mut json).map_err(|error| failed(error.into()))?);
+                }
+            }
+        }
+        Ok(String::from_utf8_lossy(&start).into_owned() + &self.next_line(within)?)
     }
 
     fn next_line(&mut self, within: Option<Duration>) -> Result<String, Failure> {

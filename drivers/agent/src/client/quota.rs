@@ -64,8 +64,16 @@ impl Quota {
         writes: Vec<WriteView>,
         stored: impl Iterator<Item = (&'a str, Option<&'a Bytes>)>,
     ) -> Result<[Vec<WriteView>; 2], Failure> {
-        let mut sizes: BTreeMap<_, _> =
-            stored.map(|(key, value)| (key.to_owned(), self.target.entry_bytes(key, value))).collect();
+        let sizes = stored.map(|(key, value)| (key.to_owned(), self.target.entry_bytes(key, value)));
+        self.plan_for_sizes(writes, sizes.collect())
+    }
+
+    /// Like [`plan`](Self::plan), given the size of each current entry.
+    pub(super) fn plan_for_sizes(
+        self,
+        writes: Vec<WriteView>,
+        mut sizes: BTreeMap<String, usize>,
+    ) -> Result<[Vec<WriteView>; 2], Failure> {
         let before = self.target.bytes_against_quota(&sizes);
         let mut fitting = Vec::new();
         let mut growing = Vec::new();

@@ -4,6 +4,8 @@ mod fence;
 mod session;
 mod write;
 
+use std::collections::BTreeMap;
+use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 
 use bruit::core::limits::{REGISTER_BYTES_MAX, REGISTERS_QUOTA_MAX, REGISTERS_RESERVE_BYTES};
@@ -13,10 +15,10 @@ use crate::base::bytes::Bytes;
 use crate::base::failure::Failure;
 use crate::base::input;
 use crate::base::label::quoted;
-use crate::base::output::{print, print_raw, warn};
+use crate::base::output::{print, print_raw, record_write_error, warn};
 use crate::cli::RegisterCommand;
 use crate::client::backup::Backup;
-use crate::client::connection::{Agent, connect};
+use crate::client::connection::{Agent, CodedResponse, connect};
 use crate::client::follow;
 use crate::client::kv::{print_imported, print_value, unexpected_reply};
 use crate::client::quota::{Quota, Target};
@@ -69,13 +71,9 @@ pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: boo
                 json,
             );
         }
-        RegisterCommand::Export { prefix, fence } => Request::RegisterList {
-            prefix: prefix.clone(),
-            fence: read_fence(*fence)?,
-            inspect: Some(true),
-            limit: None,
-            after: None,
-        },
+        RegisterCommand::Export { prefix, fence } => {
+            return export(prefix, read_fence(*fence)?, control, json);
+        }
         RegisterCommand::Status | RegisterCommand::Recover { yes: false, .. } => Request::RegisterStatus {},
         RegisterCommand::Recover { from, empty, yes: true } => {
             let unnamed = if *empty { RecoverySource::Empty } else { RecoverySource::Latest };
@@ -96,11 +94,6 @@ pub(crate) fn run(command: &RegisterCommand, control: Option<PathBuf>, json: boo
 
 fn print_reply(command: &RegisterCommand, reply: &Reply, json: bool) -> Result<(), Failure> {
     match (command, reply) {
-        (RegisterCommand::Export { .. }, Reply::Registers(registers)) => {
-            for register in registers {
-                print(serde_json::to_string(register).map_err(Failure::refused)?);
-            }
-        }
         _ if json => print(serde_json::to_string(reply).map_err(Failure::refused)?),
         (RegisterCommand::Get { raw, .. }, Reply::Register(register)) => print_value(&register.value, *raw),
         (RegisterCommand::Delete { .. }, _) => print("deleted"),
@@ -117,19 +110,32 @@ fn print_reply(command: &RegisterCommand, reply: &Reply, json: bool) -> Result<(
     Ok(())
 }
 
-pub(super) fn list(
-    session: &Session,
+/// Prints each register as it arrives.
+fn export(
     prefix: &str,
-    fence: Option<&FenceView>,
-) -> Result<Vec<RegisterView>, Failure> {
-    let request = Request::RegisterList {
-        prefix: prefix.to_owned(),
-        fence: fence.cloned(),
-        inspect: Some(true),
-        limit: None,
-        after: None,
+    fence: Option<FenceView>,
+    control: Option<PathBuf>,
+    json: bool,
+) -> Result<(), Failure> {
+    let mut out = BufWriter::new(io::stdout().lock());
+    let mut print = |register: RegisterView| {
+        let written = serde_json::to_writer(&mut out, &register).map_err(io::Error::from);
+        record_write_error(written.and_then(|()| out.write_all(b"\n")));
     };
-    let Reply::Registers(registers) = session.request(&request)? else { return Err(unexpected_reply()) };
+    let inspect = |response: &CodedResponse| {
+        if json {
+            response.print_refusal();
+        }
+    };
+
+    let result = Session::open(control)?.for_each_register(prefix, fence, inspect, &mut print);
+    record_write_error(out.flush());
+    result
+}
+
+pub(super) fn list(session: &Session, prefix: &str) -> Result<Vec<RegisterView>, Failure> {
+    let mut registers = Vec::new();
+    session.for_each_register(prefix, None, |_| {}, &mut |register| registers.push(register))?;
     Ok(registers)
 }
 
@@ -145,14 +151,16 @@ fn import(
     let session = Session::open(control)?;
 
     // The list comes first, because it waits for a leader.
-    let stored = list(&session, "", fence)?;
-    let count = writes.len();
-    writes
-        .retain(|write| !if_absent || stored.binary_search_by(|stored| stored.key.cmp(&write.key)).is_err());
-    let mut kept = count - writes.len();
+    let mut stored = BTreeMap::new();
+    session.for_each_register("", fence.cloned(), |_| {}, &mut |RegisterView { key, value, .. }| {
+        let bytes = Target::Registers.entry_bytes(&key, Some(&value));
+        stored.insert(key, bytes);
+    })?;
 
-    let stored = stored.iter().map(|register| (register.key.as_str(), Some(&register.value)));
-    let phases = leader_quota(&session)?.plan(writes, stored)?;
+    let count = writes.len();
+    writes.retain(|write| !if_absent || !stored.contains_key(&write.key));
+    let mut kept = count - writes.len();
+    let phases = leader_quota(&session)?.plan_for_sizes(writes, stored)?;
 
     let mut written = 0;
     for batch in phases.iter().flat_map(|phase| batches(phase)) {

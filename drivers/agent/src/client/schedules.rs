@@ -78,7 +78,7 @@ impl Problem {
 }
 
 pub(super) fn list(control: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    let registers = registers::list(&Session::open(control)?, KEY_PREFIX, None)?;
+    let registers = registers::list(&Session::open(control)?, KEY_PREFIX)?;
     let schedules: Vec<ScheduleStatus> = registers
         .iter()
         .filter_map(|register| ScheduleStatus::read(&register.key, &register.value.to_vec()?))

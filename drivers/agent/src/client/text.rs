@@ -145,6 +145,7 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::KvImported { .. }
         | Reply::KvUsage { .. }
         | Reply::RegisterQuota { .. }
+        | Reply::SharedRegisters(_)
         | Reply::RegistersImported { .. }
         | Reply::RegisterTimeout { .. } => String::new(),
         Reply::KvEntry(entry) => {

@@ -32,10 +32,10 @@ impl UnsavedKeys {
 
     /// Logs and returns an error if keys may be lost. The node must have stopped.
     pub(crate) fn check(mut self, bruit: &Bruit) -> Result<(), Failure> {
-        let unwritten = bruit.unwritten_slots();
-        let failed =
-            [Slot::Kv, Slot::KvRecent, Slot::KvLatest].into_iter().find(|slot| unwritten.contains(slot));
-        let Some(slot) = failed else { return Ok(()) };
+        let slot = Slot::Kv;
+        if !bruit.unwritten_slots().contains(&slot) {
+            return Ok(());
+        }
         let Ok(DriverNotice::Node(Notice::KvNotHandedOver { keys })) =
             self.notices.recv_timeout(NOTICE_TIMEOUT)
         else {

@@ -122,14 +122,14 @@ fn a_sole_voter_of_0_1_3_keeps_its_data_and_serves_after_a_torn_write() {
     voter.signal("KILL");
     voter.wait_exit();
 
-    let path = dir.path().join("s/registers-log.wal");
-    let mut wal = fs::read(&path).expect("read");
-    let at = wal.windows(10).position(|bytes| bytes == b"torn value").expect("the value is in the WAL");
-    wal[at..].fill(0);
-    fs::write(&path, wal).expect("written");
+    let path = dir.path().join("s/registers-log.slot");
+    let mut log = fs::read(&path).expect("read");
+    let at = log.windows(10).position(|bytes| bytes == b"torn value").expect("the value is in the log");
+    log[at..].fill(0);
+    fs::write(&path, log).expect("written");
 
     let voter = start();
-    voter.wait("the warning", |line| line.to_string().contains("registers-log.damaged.wal"));
+    voter.wait("the warning", |line| line.to_string().contains("registers-log.damaged.slot"));
     assert_eq!(output_once_serving(&voter, &["register", "get", "only"]).trim_ascii(), b"here");
 }
 

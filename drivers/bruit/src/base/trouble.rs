@@ -163,6 +163,15 @@ pub enum Trouble {
         /// A description of the fault.
         reason: &'static str,
     },
+    /// The end of the KV store's or the member map's file is unreadable. The member runs with the changes before it.
+    ChangesMayBeLost {
+        /// The file.
+        path: PathBuf,
+        /// The path of the file's copy, or its original path if it could not be copied.
+        kept: PathBuf,
+        /// A description of the fault.
+        reason: &'static str,
+    },
     /// A [health warning](crate::diagnostics::HealthWarning) has started, and has lasted for two seconds.
     Warning {
         /// The category of the warning, or `readiness` for a lasting reason why the member is not ready.
@@ -269,10 +278,12 @@ impl fmt::Display for Trouble {
                 )?;
                 if kept == path { Ok(()) } else { write!(f, "; it is kept as {}", kept.display()) }
             }
-            Self::RegistersMayBeStale { path, kept, reason } => {
+            Self::RegistersMayBeStale { path, kept, reason }
+            | Self::ChangesMayBeLost { path, kept, reason } => {
+                let kind = if matches!(self, Self::RegistersMayBeStale { .. }) { "register " } else { "" };
                 write!(
                     f,
-                    "the latest register writes may be missing from {} ({reason}). A power loss can cause \
+                    "the latest {kind}writes may be missing from {} ({reason}). A power loss can cause \
                      this without losing data; otherwise check the disk",
                     path.display()
                 )?;

@@ -6,8 +6,8 @@
 //! its owner and a checksum. A damaged file is never overwritten. [`StateDir::restore`] returns an error for
 //! it, and a member that finds it at startup renames it.
 //!
-//! A running member writes `registers-log.slot` through a write-ahead log instead, which needs only one
-//! fsync. Until the member stops cleanly, only `registers-log.wal` has the content of that slot.
+//! The changes of the KV store, the member map and the registers are appended to their files, which needs only one
+//! fsync.
 
 use std::fmt;
 use std::io;
@@ -15,7 +15,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
-use bruit_core::state_file::{self, Damage};
+use bruit_core::registers::LogLoss;
+use bruit_core::state_file::{self, Condition, Contents, Damage};
 use bruit_core::{NodeId, Slot};
 use crc::{CRC_32_ISCSI, Crc};
 
@@ -36,14 +37,14 @@ mod file;
 mod file_system;
 mod kv_archives;
 mod locks;
+mod old_wal;
 mod owner;
 mod predecessor;
 mod register_files;
 mod register_repair;
 mod register_writer;
-mod rewrite;
 mod used_votes;
-mod wal;
+mod written_files;
 
 pub use archive::Archive;
 pub(crate) use archive_names::REGISTER_SLOTS;
@@ -51,16 +52,18 @@ pub(crate) use file::{SpaceBudget, check_space};
 pub(crate) use owner::Restored;
 pub(crate) use predecessor::Predecessor;
 pub(crate) use register_writer::RegisterWriter;
-pub(crate) use rewrite::WrittenFiles;
+pub(crate) use written_files::WrittenFiles;
 
 /// The maximum size of a slot in bytes. It does not apply to the member map, the KV store and the
 /// registers, which have their own quotas.
 pub const SLOT_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// A slot up to this size is copied into its frame, which is cheaper than two more system calls.
-const COPIED_BYTES_MAX: usize = 64 * 1_024;
 /// A member that cannot write its new epoch may start only if the wall clock is this far past the stored
 /// epoch. The margin is needed because an epoch can be up to a millisecond ahead of the wall clock.
 const EPOCH_MARGIN_NANOS: u64 = 10_000_000;
+
+/// The reasons why the end of a file is missing.
+const BROKEN: &str = "a confirmed record is unreadable";
+const TORN: &str = "a record is torn or damaged";
 
 pub(crate) const CRC: Crc<u32> = Crc::<u32>::new(&CRC_32_ISCSI);
 
@@ -230,15 +233,16 @@ impl StateError {
 /// A member starts on a full or read-only disk if it has used the directory in this cluster before. It fails
 /// if the wall clock is then earlier than the previous start, because an epoch could be reused.
 ///
-/// A voter needs room for two register tables and two logs of up to 1 MiB. The write-ahead log takes 256 KiB
-/// to 2 MiB more; without that space, commits are slower. Writes of maps, KV keys and registers never use the
-/// last MiB of the disk, or the last eighth of a disk below 8 MiB.
+/// A voter needs room for three times its registers, and for at least 4 MiB of their log. Writes of maps, KV keys and
+/// registers never use the last MiB of the disk, or the last eighth of a disk below 8 MiB.
 #[derive(Debug)]
 pub struct StateDir {
     path: PathBuf,
     owner: NodeId,
     /// The writes that failed at startup, to be retried.
     unwritten: Vec<(Slot, Vec<u8>)>,
+    /// The readable part of each slot whose file could not be repaired at startup.
+    shortened: Vec<(Slot, Vec<u8>)>,
     /// The slots whose damaged files could not be renamed. They are treated as missing.
     ignored: Vec<Slot>,
     register_repair: Repair,
@@ -271,10 +275,11 @@ impl StateDir {
         for slot in Slot::ALL {
             file::remove_temp_file(&*fs, &path.join(slot.file_name()));
         }
-        Ok(Self {
+        let dir = Self {
             path,
             owner,
             unwritten: Vec::new(),
+            shortened: Vec::new(),
             ignored: Vec::new(),
             register_repair: Repair::default(),
             has_register_archive: AtomicBool::new(false),
@@ -283,7 +288,16 @@ impl StateDir {
             locks: Mutex::new(HeldLocks::new(lock)),
             note: NoteStatus::default(),
             identity: IdentityState::default(),
-        })
+        };
+
+        // A draft that stays only wastes space.
+        for draft in REGISTER_SLOTS.map(|slot| dir.draft(slot)) {
+            file::remove_temp_file(&*dir.fs, &draft);
+            if dir.fs.exists(&draft) {
+                let _ = dir.fs.remove(&draft);
+            }
+        }
+        Ok(dir)
     }
 
     /// Reads all stored slots.
@@ -313,8 +327,21 @@ impl StateDir {
             }
         }
 
+        if let Some((_, content)) = self.shortened.iter().find(|(shortened, _)| *shortened == slot) {
+            return Ok(Some(content.clone()));
+        }
+
         let path = self.file(slot);
-        self.read(&path)?.map(|bytes| self.decode(&path, slot, &bytes)).transpose()
+        let Some(bytes) = self.read(&path)? else { return Ok(None) };
+        match self.decode(&path, slot, bytes)? {
+            Contents { condition: Condition::Broken, .. } => {
+                Err(StateError::Corrupt { path, reason: BROKEN })
+            }
+            Contents { condition: Condition::Torn, content, .. } if slot == Slot::RegistersLog => {
+                Ok(Some(LogLoss::Possible.mark(&content)))
+            }
+            Contents { content, .. } => Ok(Some(content)),
+        }
     }
 
     /// Writes `content` to `slot` durably: after this returns, the content survives a crash.
@@ -323,22 +350,11 @@ impl StateDir {
     ///
     /// Fails on an I/O error. The old content is preserved.
     pub fn write(&self, slot: Slot, content: &[u8]) -> Result<(), StateError> {
-        let is_store =
-            matches!(slot, Slot::Map | Slot::MapRecent | Slot::Kv | Slot::KvRecent | Slot::KvLatest)
-                || REGISTER_SLOTS.contains(&slot);
-        if !is_store && content.len() > SLOT_BYTES_MAX {
+        let budget = SpaceBudget::of(slot);
+        if budget == SpaceBudget::All && content.len() > SLOT_BYTES_MAX {
             return Err(StateError::Oversized { slot, len: content.len() });
         }
-
-        // The application's data must leave disk space for the other files, which hold essential state such
-        // as election promises.
-        let budget = if is_store { SpaceBudget::KeepReserve } else { SpaceBudget::All };
-        if content.len() <= COPIED_BYTES_MAX {
-            return self.replace(&self.file(slot), &state_file::encode(self.owner, slot, content), budget);
-        }
-
-        let (header, checksum) = state_file::frame(self.owner, slot, content);
-        self.replace_with_parts(&self.file(slot), &[&header, content, &checksum], budget)
+        self.replace(&self.file(slot), &state_file::encode(self.owner, slot, content), budget)
     }
 
     fn file(&self, slot: Slot) -> PathBuf {
@@ -393,13 +409,17 @@ impl StateDir {
         self.path.canonicalize().is_ok_and(is_same)
     }
 
-    fn decode(&self, path: &Path, slot: Slot, bytes: &[u8]) -> Result<Vec<u8>, StateError> {
+    fn decode(&self, path: &Path, slot: Slot, bytes: Vec<u8>) -> Result<Contents, StateError> {
         let corrupt = |damage: Damage| StateError::Corrupt { path: path.to_owned(), reason: damage.reason() };
-        let (owner, content) = state_file::decode(slot, bytes).map_err(corrupt)?;
-        if owner != self.owner {
-            return Err(StateError::ForeignOwner { path: path.to_owned(), owner, asked: self.owner });
+        let file = state_file::read(slot, bytes).map_err(corrupt)?;
+        if file.owner != self.owner {
+            return Err(StateError::ForeignOwner {
+                path: path.to_owned(),
+                owner: file.owner,
+                asked: self.owner,
+            });
         }
-        Ok(content.to_vec())
+        Ok(file)
     }
 }
 

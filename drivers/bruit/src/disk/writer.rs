@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use bruit_core::sorted::SortedSet;
-use bruit_core::{ArchiveTag, Slot};
+use bruit_core::{ArchiveTag, Slot, SlotWrite};
 
 use crate::base::trouble::Trouble;
 use crate::disk::state::{REGISTER_SLOTS, RegisterWriter, StateDir, StateError, WrittenFiles};
@@ -110,21 +110,17 @@ impl Writer {
             self.check_files();
 
             match job {
-                Job::Write(slot, serial, bytes) => {
-                    let result = self.write(slot, &bytes);
-                    self.finish_write(slot, serial, bytes, result);
+                Job::Write(write) => {
+                    let result = self.write(&write);
+                    self.finish_write(write, result);
                 }
                 Job::CheckFiles => {}
                 Job::Exit => break,
             }
         }
 
-        // A failed checkpoint loses nothing, because the next start replays the WAL.
-        if let Some(registers) = &mut self.registers
-            && self.dir.ensure_locked().is_ok()
-            && let Err(error) = registers.checkpoint(&self.dir)
-        {
-            self.report(Slot::RegistersLog, INTERNAL_SERIAL, Err(error));
+        if self.dir.ensure_locked().is_ok() {
+            self.written.seal(&self.dir);
         }
 
         // The last thread closes the directory, so that a hung disk cannot block the thread that stops the node.
@@ -152,13 +148,7 @@ impl Writer {
         }
 
         let withdrawal = self.dir.withdraw_note_if_due();
-        let result = self.dir.ensure_locked().and_then(|()| {
-            let log = self.registers.as_mut().map_or(Ok(()), |writer| writer.rewrite_missing(&self.dir));
-            match self.dir.rewrite_missing(&mut self.written) {
-                removed @ Err(StateError::Removed { .. }) => log.and(removed),
-                slots => slots.and(log),
-            }
-        });
+        let result = self.dir.ensure_locked().and_then(|()| self.written.rewrite_missing(&self.dir));
         // Two lanes would share the temporary file.
         let result = result
             .and_then(|()| if self.lane == Lane::General { self.dir.ensure_identity() } else { Ok(()) });
@@ -184,34 +174,23 @@ impl Writer {
     }
 
     /// Writes a slot, unless another process has taken over the directory.
-    fn write(&mut self, slot: Slot, bytes: &[u8]) -> Result<(), StateError> {
+    fn write(&mut self, write: &SlotWrite) -> Result<(), StateError> {
         self.dir.ensure_locked()?;
-
-        self.archive_before(slot)?;
+        self.archive_before(write.slot)?;
 
         let needs_backup = std::mem::take(&mut self.pending().backup.is_due);
-        if let Some(registers) = &mut self.registers {
-            if needs_backup {
-                registers.back_up_before_next_write();
-            }
-            registers.write(&self.dir, slot, bytes)?;
-        } else {
-            self.dir.write(slot, bytes)?;
+        let Some(registers) = &mut self.registers else { return self.written.write(&self.dir, write) };
+        if needs_backup {
+            registers.back_up_before_next_write();
         }
-
-        // From now on, the register writer rewrites the log from memory.
-        if slot == Slot::RegistersLog {
-            self.written.close(slot);
-        } else {
-            self.written.reopen(&self.dir, slot);
-        }
-        Ok(())
+        registers.write(&self.dir, &mut self.written, write)
     }
 
     /// Creates the requested archives that contain this slot. After a failure, the slot's retry tries again.
-    fn archive_before(&self, slot: Slot) -> Result<(), StateError> {
+    fn archive_before(&mut self, slot: Slot) -> Result<(), StateError> {
         let requested = self.pending().to_archive.clone();
         for tag in requested.into_iter().filter(|tag| tag.slots().contains(&slot)) {
+            self.written.stop_appending(tag.slots());
             self.dir.archive_slots(tag)?;
             self.dir.find_kv_archives();
             self.pending().to_archive.retain(|other| *other != tag);
@@ -220,7 +199,8 @@ impl Writer {
     }
 
     /// Reports the result of a write, and queues its retry if it has failed.
-    fn finish_write(&mut self, slot: Slot, serial: u64, bytes: Vec<u8>, result: Result<(), StateError>) {
+    fn finish_write(&mut self, write: SlotWrite, result: Result<(), StateError>) {
+        let SlotWrite { slot, serial, .. } = write;
         let Err(error) = result else {
             self.reported.remove(&slot);
             self.unwritten.lock().slots.remove(&slot);
@@ -238,7 +218,7 @@ impl Writer {
             self.report(slot, serial, Err(error));
         }
         if is_transient {
-            self.pending().requeue(slot, serial, bytes, Instant::now());
+            self.pending().requeue(write, Instant::now());
         }
     }
 }
@@ -264,7 +244,8 @@ impl Store {
         let mut store = Self::default();
         for (slot, bytes) in dir.take_unwritten() {
             store.unwritten.lock().slots.insert(slot);
-            store.queues.of(Lane::of(slot)).lock().requeue(slot, INTERNAL_SERIAL, bytes, Instant::now());
+            let write = SlotWrite::replacing(slot, INTERNAL_SERIAL, bytes);
+            store.queues.of(Lane::of(slot)).lock().requeue(write, Instant::now());
         }
 
         let lanes = [
@@ -318,12 +299,12 @@ impl Store {
         dir.is_note_withdrawn()
     }
 
-    pub(crate) fn write(&self, slot: Slot, serial: u64, bytes: &[u8]) {
-        if let Some(dir) = self.dir.as_ref().filter(|_| slot == Slot::Locks) {
+    pub(crate) fn write(&self, write: SlotWrite) {
+        if let Some(dir) = self.dir.as_ref().filter(|_| write.slot == Slot::Locks) {
             dir.on_votes_saved();
         }
 
-        self.queues.of(Lane::of(slot)).add(slot, serial, bytes.to_vec());
+        self.queues.of(Lane::of(write.slot)).add(write);
     }
 
     /// Waits until the queued writes have completed. Gives up and returns `false` if one write takes longer

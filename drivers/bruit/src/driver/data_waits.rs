@@ -13,9 +13,6 @@ pub(crate) const FETCH_WAIT: Duration = Duration::from_secs(10);
 /// The longest time for which a flush waits. It ends before a client of the agent gives up.
 pub(crate) const FLUSH_WAIT: Duration = Duration::from_secs(8);
 
-const KV_SLOTS: [Slot; 3] = [Slot::Kv, Slot::KvRecent, Slot::KvLatest];
-const MAP_SLOTS: [Slot; 2] = [Slot::Map, Slot::MapRecent];
-
 /// The data that a flush stores.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum FlushTarget {
@@ -31,10 +28,10 @@ impl FlushTarget {
         }
     }
 
-    const fn slots(self) -> &'static [Slot] {
+    const fn slot(self) -> Slot {
         match self {
-            Self::Kv => &KV_SLOTS,
-            Self::Map => &MAP_SLOTS,
+            Self::Kv => Slot::Kv,
+            Self::Map => Slot::Map,
         }
     }
 }
@@ -56,7 +53,7 @@ impl Flush {
 }
 
 pub(super) fn may_end_flush(event: &Event<'_>) -> bool {
-    matches!(event, Event::Stored { slot, .. } if KV_SLOTS.contains(slot) || MAP_SLOTS.contains(slot))
+    matches!(event, Event::Stored { slot: Slot::Kv | Slot::Map, .. })
 }
 
 impl Driver {
@@ -88,7 +85,7 @@ impl Driver {
     }
 
     fn unwritten_slot_of(&self, flush: Flush) -> Option<Slot> {
-        self.unwritten_slots().into_iter().find(|slot| flush.target.slots().contains(slot))
+        self.unwritten_slots().into_iter().find(|slot| *slot == flush.target.slot())
     }
 
     /// Returns whether waiting for this flush is no longer useful.

@@ -139,14 +139,18 @@ impl Settings {
         let clock = environment.start_clock();
         let now = clock.now();
         let wall_clock = super::WallClockWatch::new(boot.epoch, wall_nanos, now);
-        let node = Node::with_layers(layers, boot.clone(), self.config, now)?;
+        // The restored slots can be large, so only a journal gets a copy.
+        let journal = self.journal.map(|settings| (settings, boot.clone()));
+        let node = Node::with_layers(layers, boot, self.config, now)?;
         if let Some(state) = &mut state {
             let epoch_error = write_epoch(state, node.incarnation().epoch, may_start)?;
             write_error = write_error.or(epoch_error);
         }
 
-        let (recorder, journal_error) = match self.journal {
-            Some(settings) => Recorder::start(PendingJournal::new(settings, boot, &node, now), &node, now)?,
+        let (recorder, journal_error) = match journal {
+            Some((settings, boot)) => {
+                Recorder::start(PendingJournal::new(settings, boot, &node, now), &node, now)?
+            }
             None => (Recorder::Off, None),
         };
 

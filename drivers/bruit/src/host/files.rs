@@ -18,6 +18,16 @@ const RETRY_DELAY: Backoff = Backoff::new(Duration::from_millis(100), Duration::
 
 /// The application's files are all equal, so their writes and retries run in the order in which they are queued.
 impl FileId for String {
+    type Write = FileWrite;
+
+    fn of(write: &FileWrite) -> (Self, usize) {
+        (write.name.clone(), write.bytes.len())
+    }
+
+    fn merge(write: &mut FileWrite, next: FileWrite) {
+        *write = next;
+    }
+
     fn overtakes_max(&self) -> u64 {
         OVERTAKES_MAX
     }
@@ -42,17 +52,17 @@ struct File {
 }
 
 #[derive(Debug)]
-struct Written {
+pub(crate) struct FileWrite {
     name: String,
     serial: u64,
     bytes: Vec<u8>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Results(Arc<Mutex<VecDeque<Result<Written, StateError>>>>);
+struct Results(Arc<Mutex<VecDeque<Result<FileWrite, StateError>>>>);
 
 impl Results {
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Result<Written, StateError>>> {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<Result<FileWrite, StateError>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -87,7 +97,7 @@ impl Files {
     pub(super) fn write(&mut self, name: String, bytes: Vec<u8>) {
         let file = self.by_name.entry(name.clone()).or_default();
         file.requested += 1;
-        self.queue.add(name, file.requested, bytes);
+        self.queue.add(FileWrite { name, serial: file.requested, bytes });
     }
 
     pub(super) fn has_results(&self) -> bool {
@@ -97,7 +107,7 @@ impl Files {
     /// Takes the oldest result. A success has the file's name, and the number of writes that it completes.
     pub(super) fn take_result(&mut self) -> Option<Result<(String, u64), StateError>> {
         let result = self.results.lock().pop_front()?;
-        Some(result.map(|Written { name, serial, bytes }| {
+        Some(result.map(|FileWrite { name, serial, bytes }| {
             let file = self.by_name.entry(name.clone()).or_default();
             let count = serial - file.completed;
             file.completed = serial;
@@ -124,19 +134,19 @@ impl Drop for Files {
 fn write_until_closed(queue: &Queue<String>, dir: &StateDir, results: &Results, outlet: &Outlet) {
     let mut delay = Duration::ZERO;
     loop {
-        let (name, serial, bytes) = match queue.next() {
-            Job::Write(name, serial, bytes) => (name, serial, bytes),
+        let write = match queue.next() {
+            Job::Write(write) => write,
             Job::CheckFiles => continue,
             Job::Exit => return,
         };
 
-        if let Err(error) = dir.write_app_file(&name, &bytes) {
-            queue.lock().requeue(name, serial, bytes, Instant::now());
+        if let Err(error) = dir.write_app_file(&write.name, &write.bytes) {
+            queue.lock().requeue(write, Instant::now());
             results.lock().push_back(Err(error));
             delay = RETRY_DELAY.after(delay);
         } else {
-            queue.lock().failed.remove(&name);
-            results.lock().push_back(Ok(Written { name, serial, bytes }));
+            queue.lock().failed.remove(&write.name);
+            results.lock().push_back(Ok(write));
             delay = Duration::ZERO;
         }
 

@@ -28,7 +28,7 @@ use crate::tokio::wake::{TaskWakeUp, poll};
 /// [`Bruit::registers`](super::Bruit::registers), [`Lock::registers`](super::Lock::registers) and
 /// [`Shard::registers`](super::Shard::registers).
 ///
-/// Use registers for configuration, checkpoints and counters. They hold 4 MiB in total, and up to 64 KiB for each
+/// Use registers for configuration, checkpoints and counters. They hold 64 MiB in total, and up to 64 KiB for each
 /// value. Every request needs the leader and a majority of the [voters](super::Builder::voters), and
 /// the first request needs all voters. Voters should have a
 /// [state directory](super::Builder::state_dir).

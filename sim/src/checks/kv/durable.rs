@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use bruit_core::kv::{Cursor, Keys};
 use bruit_core::sorted::{SortedMap, SortedSet};
-use bruit_core::wire::{KvChanges, KvEntries};
+use bruit_core::wire::{KvEntries, slot_records};
 use bruit_core::{Boot, Command, Event, Node, Notice, Slot, Time, Version};
 
 use crate::base::Index;
@@ -78,28 +78,19 @@ fn restore(
 ) -> Result<Node, Violation> {
     let mut boot =
         Boot::new(cx.world.id(index), "restored", bruit_core::virtual_addr(1), wall_clock, [0; 32]);
-    let is_kv = |slot| matches!(slot, Slot::Kv | Slot::KvRecent | Slot::KvLatest);
-    boot.restore(|slot| {
-        disk.iter()
-            .find(|(stored_slot, _)| *stored_slot == slot && is_kv(slot))
-            .map(|(_, bytes)| bytes.clone())
-    });
+    boot.restore(|slot| kv_slot(disk).filter(|_| slot == Slot::Kv).map(<[u8]>::to_vec));
     Node::new(boot, cx.config.clone(), Time::ZERO)
         .map_err(|error| cx.violation(index, format!("disk cannot be restored: {error}")))
 }
 
-/// Returns the wall clocks that the KV files record.
-fn written_at(disk: &[(Slot, Vec<u8>)]) -> SortedSet<u64> {
-    let clock = |(slot, bytes): &(Slot, Vec<u8>)| {
-        if *slot == Slot::Kv {
-            KvEntries::read(bytes).ok()?.written_at
-        } else if matches!(slot, Slot::KvRecent | Slot::KvLatest) {
-            KvChanges::read(bytes).ok()?.entries.written_at
-        } else {
-            None
-        }
-    };
-    disk.iter().filter_map(clock).collect()
+fn kv_slot(disk: &[(Slot, Vec<u8>)]) -> Option<&[u8]> {
+    disk.iter().find(|(slot, _)| *slot == Slot::Kv).map(|(_, content)| &content[..])
+}
+
+/// Returns the wall clock of each record that has a value with a TTL.
+fn records(disk: &[(Slot, Vec<u8>)]) -> impl Iterator<Item = (u64, KvEntries<'_>)> {
+    let records = kv_slot(disk).and_then(|content| slot_records(content).ok()).into_iter().flatten();
+    records.filter_map(|record| KvEntries::read(record).ok()).filter_map(|it| Some((it.written_at?, it)))
 }
 
 /// Checks that the values with a TTL return after an immediate restart, and not after a long downtime.
@@ -123,8 +114,8 @@ fn verify_ttls(
         Ok::<_, Violation>(restarted)
     };
 
-    let clocks = written_at(disk);
-    if restart_at(clocks.last().unwrap_or(&1) + DOWNTIME.as_secs() * 1_000_000_000)?
+    let last_clock = records(disk).map(|(clock, _)| clock).max();
+    if restart_at(last_clock.unwrap_or(1) + DOWNTIME.as_secs() * 1_000_000_000)?
         .kv()
         .get(&first.key)
         .is_some()
@@ -132,13 +123,21 @@ fn verify_ttls(
         return cx.fail(index, format!("{} would return after its TTL", first.key));
     }
 
-    // The wall clock may have been set between the files, so each value counts from the clock of its own.
-    let restarts = clocks.into_iter().map(restart_at).collect::<Result<Vec<_>, _>>()?;
-    let is_lost = |key: &str| restarts.iter().all(|restarted| restarted.kv().get(key).is_none());
-    match [first].into_iter().chain(values).find(|value| is_lost(&value.key)) {
-        Some(value) => cx.fail(index, format!("{} would not survive a restart within its TTL", value.key)),
-        None => Ok(()),
+    // The wall clock may have been set between the records, so each value counts from the clock of its own.
+    let clocks: SortedMap<&str, u64> = records(disk)
+        .flat_map(|(clock, entries)| entries.iter().map(move |item| (item.key, clock)))
+        .collect();
+    let mut restarts = SortedMap::new();
+    for value in [first].into_iter().chain(values) {
+        let clock = clocks.get(&*value.key).copied().unwrap_or(1);
+        if !restarts.contains_key(&clock) {
+            restarts.insert(clock, restart_at(clock)?);
+        }
+        if restarts[&clock].kv().get(&value.key).is_none() {
+            return cx.fail(index, format!("{} would not survive a restart within its TTL", value.key));
+        }
     }
+    Ok(())
 }
 
 fn verify(index: Index, node: &Node, cursor: Cursor, cx: &CheckContext<'_>) -> Result<(), Violation> {
@@ -173,11 +172,7 @@ impl Check<CheckContext<'_>> for Durability {
             {
                 self.0.entry(node).or_default().has_changed = true;
             }
-            Happening::Storing {
-                node,
-                slot: slot @ (Slot::Kv | Slot::KvRecent | Slot::KvLatest),
-                serial,
-            } => {
+            Happening::Storing { node, slot: slot @ Slot::Kv, serial } => {
                 let pending_writes = &mut self.0.entry(node).or_default().pending_writes;
                 pending_writes.retain(|(other, _)| *other != slot);
                 pending_writes.push((slot, serial));

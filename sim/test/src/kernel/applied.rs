@@ -84,7 +84,7 @@ counters! {
     limit_pending_bytes
     limit_quota
     limit_quota_after_merge
-    limit_kv_latest_slot
+    torn_appends
     limit_member_locks
     limit_leader_locks
     limit_lock_tokens

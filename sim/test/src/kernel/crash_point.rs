@@ -8,8 +8,7 @@ use crate::base::Index;
 use crate::process::{Process, Status};
 
 /// A load writes these slots all the time, so counting them would hide the writes of the voters' procedures.
-const UNCOUNTED_SLOTS: [Slot; 7] =
-    [Slot::SeenSet, Slot::Map, Slot::MapRecent, Slot::Kv, Slot::KvRecent, Slot::KvLatest, Slot::Members];
+const UNCOUNTED_SLOTS: [Slot; 4] = [Slot::SeenSet, Slot::Map, Slot::Kv, Slot::Members];
 
 impl<P: Process> Sim<P> {
     /// Counts a write that is about to complete. Returns the crash point if this write reaches it.

@@ -143,7 +143,8 @@ impl<P: Process> Sim<P> {
         let entry = &mut self.cluster.entries[index.get()];
         let Some(process) = entry.process.as_deref().and_then(Process::save) else { return Ok(()) };
         let writes = self.engine.writes.of(index, entry.host.boots);
-        let writes = writes.map(|write| (write.slot, write.serial, write.bytes.clone())).collect();
+        let mut writes: Vec<_> = writes.cloned().collect();
+        writes.sort_by_key(|write| write.serial);
         let confirmed = entry.host.confirmed.clone();
         entry.host.saved = Some(Snapshot {
             process,
@@ -235,10 +236,10 @@ impl<P: Process> Sim<P> {
     }
 
     /// Submits writes on behalf of the current boot of a process.
-    pub(super) fn write_all(&mut self, node: Index, writes: Vec<(bruit_core::Slot, u64, Vec<u8>)>) {
-        for (slot, serial, bytes) in writes {
+    pub(super) fn write_all(&mut self, node: Index, writes: Vec<bruit_core::SlotWrite>) {
+        for content in writes {
             let host = &mut self.cluster.fields.entries[node.get()].host;
-            let write = Write { node, boot: host.boots, slot, serial, bytes };
+            let write = Write { node, boot: host.boots, content };
             self.engine.submit_write(self.cluster.fields.now, host, write);
         }
     }

@@ -52,8 +52,12 @@ impl<P: Process> Sim<P> {
         let mut retries = host.disk.set_fails(fails);
 
         // As in the drivers, a newer write of the same slot replaces the retry.
-        retries
-            .retain(|(slot, ..)| self.engine.writes.of(index, host.boots).all(|write| write.slot != *slot));
+        retries.retain(|retry| {
+            self.engine
+                .writes
+                .of(index, host.boots)
+                .all(|write| write.slot != retry.slot || write.serial < retry.serial)
+        });
         self.hash_operation(16, index);
         self.write_all(index, retries);
         self.observe(&Happening::DiskChanged { node: index, fails })

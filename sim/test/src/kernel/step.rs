@@ -194,20 +194,25 @@ impl<P: Process> Sim<P> {
         }
 
         let node = write.node;
-        let slot = write.slot;
-        let serial = write.serial;
+        let slot = write.content.slot;
+        let serial = write.content.serial;
         if host.disk.fails() {
-            host.disk.refuse(slot, serial, write.bytes);
+            host.disk.refuse(write.content);
             self.applied.refused_writes += 1;
             return Ok(());
         }
 
         let crash_point = self.count_write(node, slot);
         if let Some(point) = crash_point.as_ref().filter(|point| !point.is_stored) {
+            // An interrupted append is either lost or torn.
+            if serial % 2 == 1 && matches!(write.content.append, Some((bruit_core::Destination::Slot, _))) {
+                self.applied.torn_appends += 1;
+                self.cluster.fields.entries[node.get()].host.disk.tear(&write.content);
+            }
             return self.crash_at(point, node);
         }
 
-        self.cluster.fields.entries[node.get()].host.disk.write(slot, (write.boot, serial), write.bytes);
+        self.cluster.fields.entries[node.get()].host.disk.write(write.boot, write.content);
         self.observe(&Happening::Durable { node, slot, serial })?;
         if let Some(point) = crash_point {
             return self.crash_at(&point, node);

@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use bruit_core::registers::RegisterRequest;
 use bruit_core::requests::{RequestId, TakenRequest};
-use bruit_core::{Answer, MessageId, NodeId, Notice, Outbox, Rejected, Slot, Time};
+use bruit_core::{Answer, MessageId, NodeId, Notice, Outbox, Rejected, Slot, SlotWrite, Time};
 
 use super::files::FileWrite;
 use super::host::Host;
@@ -105,9 +105,7 @@ pub(crate) struct Write {
     pub(crate) node: Index,
     /// The boot that requested the write. A crash loses the writes that are not yet durable.
     pub(crate) boot: u32,
-    pub(crate) slot: Slot,
-    pub(crate) serial: u64,
-    pub(crate) bytes: Vec<u8>,
+    pub(crate) content: SlotWrite,
 }
 
 impl Writes {
@@ -121,8 +119,9 @@ impl Writes {
     }
 
     /// Returns the pending writes of one boot of a process.
-    pub(crate) fn of(&self, node: Index, boot: u32) -> impl Iterator<Item = &Write> {
-        self.slots.iter().flatten().filter(move |write| write.node == node && write.boot == boot)
+    pub(crate) fn of(&self, node: Index, boot: u32) -> impl Iterator<Item = &SlotWrite> {
+        let own = self.slots.iter().flatten().filter(move |write| write.node == node && write.boot == boot);
+        own.map(|write| &write.content)
     }
 
     pub(crate) fn take(&mut self, number: u32) -> Write {
@@ -219,7 +218,7 @@ impl Engine {
 
     /// Submits a write to the disk of `host`.
     pub(crate) fn submit_write(&mut self, now: Time, host: &mut Host, write: Write) {
-        let Write { node, slot, .. } = write;
+        let (node, slot) = (write.node, write.content.slot);
         let number = self.writes.insert(write);
         if !host.writer.is_in_use() {
             return self.push(now + self.disk_delay, node, host, Due::Durable(number));

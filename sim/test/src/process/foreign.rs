@@ -3,9 +3,9 @@
 use core::time::Duration;
 
 use bruit_core::quorum::{Roster, RosterChange, Rule, Seat};
-use bruit_core::sorted::SortedMap;
 use bruit_core::{
-    Action, Boot, Command, Config, Event, Generations, Node, NodeId, Slot, Time, Write, virtual_addr,
+    Boot, Command, Config, Event, Generations, MemorySlots, Node, NodeId, Slot, SlotWrite, Time, Write,
+    virtual_addr,
 };
 
 /// The number of roster changes in the foreign cluster that the disk comes from. It is high, so that the
@@ -33,7 +33,7 @@ pub fn disk(id: NodeId, seed: [u8; 32]) -> Vec<(Slot, Vec<u8>)> {
     config.store.persist_after = Duration::from_millis(1);
     let boot = Boot::new(id, id.to_string(), virtual_addr(1), 1, seed);
     let mut node = Node::new(boot, config, Time::ZERO).expect("the configuration is valid");
-    let mut disk = SortedMap::new();
+    let mut disk = MemorySlots::default();
 
     drive(&mut node, Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO, &mut disk);
     let write = |key| vec![Write::put(key, VALUE)];
@@ -55,20 +55,20 @@ pub fn disk(id: NodeId, seed: [u8; 32]) -> Vec<(Slot, Vec<u8>)> {
     }
 
     // Remove the other cluster's name from the disk, or the node would refuse to start.
-    if let Some(slot) = disk.get_mut(&Slot::Generations) {
+    if let Some(slot) = disk.slots.get_mut(&Slot::Generations) {
         let generations = Generations::read(slot).expect("the node has written the slot");
         *slot = Generations { cluster: String::new(), ..generations }.bytes();
     }
 
     // Omit the epoch, which has no meaning in this cluster.
-    disk.into_iter().filter(|(slot, _)| *slot != Slot::Epoch).collect()
+    disk.slots.into_iter().filter(|(slot, _)| *slot != Slot::Epoch).collect()
 }
 
 /// Passes an event to the node, and completes its disk writes immediately.
-fn drive(node: &mut Node, event: Event<'_>, now: Time, disk: &mut SortedMap<Slot, Vec<u8>>) {
+fn drive(node: &mut Node, event: Event<'_>, now: Time, disk: &mut MemorySlots) {
     for action in node.handle(event, now) {
-        if let Action::Store { slot, serial, bytes } = action {
-            disk.insert(slot, bytes.into_owned());
+        if let Some(write @ SlotWrite { slot, serial, .. }) = SlotWrite::of(&action) {
+            disk.write(write);
             drive(node, Event::Stored { slot, serial }, now, disk);
         }
     }

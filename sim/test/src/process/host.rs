@@ -4,7 +4,8 @@ use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use bruit_core::sorted::SortedMap;
-use bruit_core::{ArchiveTag, NodeId, Slot, Time};
+use bruit_core::state_file::LogFile;
+use bruit_core::{ArchiveTag, Boot, Destination, MemorySlots, NodeId, Slot, SlotWrite, Time, virtual_addr};
 use serde::{Deserialize, Serialize};
 
 use super::clock::Clock;
@@ -120,7 +121,7 @@ pub(crate) struct Snapshot {
     pub(crate) clock: Clock,
     pub(crate) disk: Disk,
     /// The writes that were pending.
-    pub(crate) writes: Vec<(Slot, u64, Vec<u8>)>,
+    pub(crate) writes: Vec<SlotWrite>,
     /// The completed writes of which a paused process had not been notified.
     pub(crate) confirmed: Vec<(Slot, u64)>,
 }
@@ -137,10 +138,11 @@ impl Host {
 #[derive(Clone, Debug, Default)]
 #[doc(hidden)]
 pub struct Disk {
-    slots: Vec<SlotContent>,
+    contents: MemorySlots,
+    histories: SortedMap<Slot, History>,
     fails: bool,
-    /// The latest failed write of each slot, with its serial number.
-    refused: Vec<(Slot, u64, Vec<u8>)>,
+    /// The latest failed write of each slot.
+    refused: Vec<SlotWrite>,
     /// The copies that the node has requested, oldest first.
     pub archives: Vec<Archive>,
 }
@@ -148,14 +150,21 @@ pub struct Disk {
 /// The reason for an archive, and the content of its slots.
 pub type Archive = (ArchiveTag, SortedMap<Slot, Vec<u8>>);
 
-/// The current and the previous content of a slot (a named piece of durable state).
+/// What the disk remembers of the latest write of a slot (a named piece of durable state).
 #[derive(Clone, Debug)]
-struct SlotContent {
-    slot: Slot,
-    /// The boot and the serial number of the latest write.
+struct History {
+    /// The boot and the serial number of the write.
     version: (u32, u64),
-    latest: Vec<u8>,
-    previous: Option<Vec<u8>>,
+    previous: Previous,
+}
+
+/// The content of a slot before its latest write.
+#[derive(Clone, Debug)]
+enum Previous {
+    Missing,
+    Replaced(Vec<u8>),
+    /// The present content up to this length.
+    Prefix(usize),
 }
 
 impl Disk {
@@ -166,15 +175,21 @@ impl Disk {
     }
 
     /// Makes all writes fail, or succeed again. On recovery, returns the writes to retry.
-    pub(crate) fn set_fails(&mut self, fails: bool) -> Vec<(Slot, u64, Vec<u8>)> {
+    pub(crate) fn set_fails(&mut self, fails: bool) -> Vec<SlotWrite> {
         self.fails = fails;
         if fails { Vec::new() } else { core::mem::take(&mut self.refused) }
     }
 
     /// Keeps a failed write for a retry. As in the drivers, a newer write to the same slot replaces it.
-    pub(crate) fn refuse(&mut self, slot: Slot, serial: u64, bytes: Vec<u8>) {
-        self.refused.retain(|(refused, ..)| *refused != slot);
-        self.refused.push((slot, serial, bytes));
+    pub(crate) fn refuse(&mut self, write: SlotWrite) {
+        self.refused.retain(|other| other.slot != write.slot || other.serial > write.serial);
+        if self.refused.iter().all(|other| other.slot != write.slot) {
+            self.refused.push(write);
+        }
+    }
+
+    pub(crate) fn refused(&self) -> &[SlotWrite] {
+        &self.refused
     }
 
     #[cfg(feature = "tokio")]
@@ -188,47 +203,84 @@ impl Disk {
     }
 
     /// Makes a write durable. As in the drivers, a write that is older than the slot's contents is ignored.
-    pub(crate) fn write(&mut self, slot: Slot, version: (u32, u64), bytes: Vec<u8>) {
-        match self.slots.iter_mut().find(|content| content.slot == slot) {
-            Some(content) if content.version < version => {
-                content.version = version;
-                content.previous = Some(core::mem::replace(&mut content.latest, bytes));
-            }
-            Some(_) => {}
-            None => self.slots.push(SlotContent { slot, version, latest: bytes, previous: None }),
+    pub(crate) fn write(&mut self, boot: u32, write: SlotWrite) {
+        let (slot, version) = (write.slot, (boot, write.serial));
+        if self.histories.get(&slot).is_some_and(|history| history.version >= version) {
+            return;
         }
+
+        let contents = &mut self.contents.slots;
+        let previous = match write.append {
+            Some((Destination::Draft, _)) => return self.contents.write(write),
+            Some((Destination::Slot, _)) => Previous::Prefix(contents.get(&slot).map_or(0, Vec::len)),
+            Some((Destination::CompleteDraft, _)) | None => {
+                contents.remove(&slot).map_or(Previous::Missing, Previous::Replaced)
+            }
+        };
+        self.histories.insert(slot, History { version, previous });
+        self.contents.write(write);
+    }
+
+    /// Leaves half of an append in its file, and keeps what a start reads from that.
+    pub(crate) fn tear(&mut self, write: &SlotWrite) {
+        let Some(content) = self.contents.slots.get_mut(&write.slot) else { return };
+
+        let (mut log, mut file) = LogFile::create(NodeId(1), write.slot, u64::MAX / 3, content);
+        for (offset, bytes) in log.append(&write.bytes) {
+            let len = if offset == 0 { bytes.len() } else { write.bytes.len() / 2 };
+            file.resize(file.len().max(offset + len), 0);
+            file[offset..][..len].copy_from_slice(&bytes[..len]);
+        }
+
+        let mut boot = Boot::new(NodeId(1), "reader", virtual_addr(1), 1, [0; 32]);
+        boot.restore_file(write.slot, Some(&file)).expect("a torn append is no damage");
+        *content = boot.slot(write.slot).unwrap_or_default().to_vec();
     }
 
     #[doc(hidden)]
     pub fn latest(&self) -> Vec<(Slot, Vec<u8>)> {
-        self.slots.iter().map(|content| (content.slot, content.latest.clone())).collect()
+        self.contents.slots.iter().map(|(slot, content)| (*slot, content.clone())).collect()
     }
 
     /// Copies the slots of an archive as they are once the `queued` writes and the retries have completed.
-    pub(crate) fn archive(&mut self, tag: ArchiveTag, queued: impl Iterator<Item = (Slot, u64, Vec<u8>)>) {
+    pub(crate) fn archive(&mut self, tag: ArchiveTag, queued: impl Iterator<Item = SlotWrite>) {
         let mut unwritten: Vec<_> = queued.chain(self.refused.iter().cloned()).collect();
-        unwritten.sort_by_key(|(_, serial, _)| *serial);
+        unwritten.sort_by_key(|write| write.serial);
 
-        let versions =
-            self.latest().into_iter().chain(unwritten.into_iter().map(|(slot, _, bytes)| (slot, bytes)));
-        self.archives.push((tag, versions.filter(|(slot, _)| tag.slots().contains(slot)).collect()));
+        let mut copy = self.contents.clone();
+        for write in unwritten {
+            copy.write(write);
+        }
+        copy.slots.retain(|slot, _| tag.slots().contains(slot));
+        self.archives.push((tag, copy.slots));
+    }
+
+    fn previous(&self, slot: Slot) -> Option<Vec<u8>> {
+        match &self.histories.get(&slot)?.previous {
+            Previous::Missing => None,
+            Previous::Replaced(content) => Some(content.clone()),
+            Previous::Prefix(len) => Some(self.contents.slots.get(&slot)?[..*len].to_vec()),
+        }
     }
 
     /// Undoes the latest write of these slots.
     pub(crate) fn roll_back(&mut self, slots: &[Slot]) {
-        self.slots.retain(|content| content.previous.is_some() || !slots.contains(&content.slot));
-        for content in self.slots.iter_mut().filter(|content| slots.contains(&content.slot)) {
-            content.latest = content.previous.clone().unwrap_or_default();
+        for slot in slots {
+            match self.previous(*slot) {
+                Some(previous) => _ = self.contents.slots.insert(*slot, previous),
+                None => _ = self.contents.slots.remove(slot),
+            }
         }
     }
 
     /// The content of each slot before its latest write. Slots that were written only once are missing.
     pub(crate) fn stale(&self) -> Vec<(Slot, Vec<u8>)> {
-        self.slots.iter().filter_map(|content| Some((content.slot, content.previous.clone()?))).collect()
+        self.histories.keys().filter_map(|slot| Some((*slot, self.previous(*slot)?))).collect()
     }
 
     pub(crate) fn wipe(&mut self) {
-        self.slots.clear();
+        self.contents = MemorySlots::default();
+        self.histories.clear();
         self.archives.clear();
     }
 
@@ -236,7 +288,7 @@ impl Disk {
     pub(crate) fn replace(&mut self, content: &[(Slot, Vec<u8>)], boot: u32) {
         self.wipe();
         for (slot, bytes) in content {
-            self.write(*slot, (boot, u64::MAX), bytes.clone());
+            self.write(boot, SlotWrite::replacing(*slot, u64::MAX, bytes.clone()));
         }
     }
 }
@@ -305,20 +357,23 @@ mod tests {
     fn latest_failed_write_of_each_slot_is_retried_when_the_disk_recovers() {
         let mut disk = Disk::default();
         assert!(disk.set_fails(true).is_empty());
-        disk.refuse(Slot::Epoch, 1, vec![1]);
-        disk.refuse(Slot::SeenSet, 1, vec![7]);
-        disk.refuse(Slot::Epoch, 2, vec![2]);
-        assert_eq!(disk.set_fails(false), [(Slot::SeenSet, 1, vec![7]), (Slot::Epoch, 2, vec![2])]);
+        disk.refuse(SlotWrite::replacing(Slot::Epoch, 1, vec![1]));
+        disk.refuse(SlotWrite::replacing(Slot::SeenSet, 1, vec![7]));
+        disk.refuse(SlotWrite::replacing(Slot::Epoch, 2, vec![2]));
+        assert_eq!(
+            disk.set_fails(false),
+            [SlotWrite::replacing(Slot::SeenSet, 1, vec![7]), SlotWrite::replacing(Slot::Epoch, 2, vec![2])]
+        );
         assert!(disk.set_fails(false).is_empty());
     }
 
     #[test]
     fn stale_disk_has_the_contents_from_before_the_latest_write() {
         let mut disk = Disk::default();
-        disk.write(Slot::Epoch, (1, 1), vec![1]);
+        disk.write(1, SlotWrite::replacing(Slot::Epoch, 1, vec![1]));
         assert!(disk.stale().is_empty());
-        disk.write(Slot::Epoch, (1, 3), vec![2]);
-        disk.write(Slot::Epoch, (1, 2), vec![3]);
+        disk.write(1, SlotWrite::replacing(Slot::Epoch, 3, vec![2]));
+        disk.write(1, SlotWrite::replacing(Slot::Epoch, 2, vec![3]));
         assert_eq!(disk.stale(), [(Slot::Epoch, vec![1])]);
         assert_eq!(disk.latest(), [(Slot::Epoch, vec![2])]);
     }

@@ -208,7 +208,9 @@ impl Service {
         // Persist the epoch before the first datagram is sent, as a real driver does.
         if state.has_state_dir && !io.host.disk.fails() {
             let epoch = node.incarnation().epoch.to_le_bytes();
-            io.host.disk.write(Slot::Epoch, (io.host.boots, 0), epoch.to_vec());
+            io.host
+                .disk
+                .write(io.host.boots, bruit_core::SlotWrite::replacing(Slot::Epoch, 0, epoch.to_vec()));
         }
 
         driver.give_back(node);

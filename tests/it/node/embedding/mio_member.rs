@@ -109,8 +109,9 @@ fn three_mio_members_share_a_lock_through_a_failover_and_a_restart() {
     // The key is restored from disk, because no other member runs.
     let name = members[index].name;
     let is_stored = |file: Vec<u8>| file.windows(6).any(|bytes| bytes == b"holder");
-    let files = ["kv.slot", "kv-recent.slot", "kv-latest.slot"].map(|file| dir.path().join(name).join(file));
-    eventually("the disk", || files.iter().flat_map(std::fs::read).any(is_stored).then_some(()));
+    eventually("the disk", || {
+        std::fs::read(dir.path().join(name).join("kv.slot")).is_ok_and(is_stored).then_some(())
+    });
     drop(members);
     let first = Member::start(name, dir.path(), "127.0.0.1:0", &[]);
     let seed = first.addr.clone();

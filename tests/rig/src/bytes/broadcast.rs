@@ -294,6 +294,7 @@ impl Harness {
                 Action::Notify(notice) => self.check_notice(&notice),
                 Action::Answer(Ok(Answer::Querying(id))) => _ = self.queries.open.insert(id, BTreeSet::new()),
                 Action::Store { .. }
+                | Action::Append { .. }
                 | Action::Answer(_)
                 | Action::Archive { .. }
                 | Action::ChangeKeys(_)

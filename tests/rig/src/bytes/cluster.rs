@@ -207,7 +207,7 @@ impl World {
                 }
                 Action::Answer(answer) => self.observe(&Happening::Answered { node: index, answer: &answer }),
                 Action::Notify(notice) => self.observe(&Happening::Notice { node: index, notice: &notice }),
-                Action::Store { slot, serial, .. } => {
+                Action::Store { slot, serial, .. } | Action::Append { slot, serial, .. } => {
                     self.observe(&Happening::Storing { node: index, slot, serial })
                 }
                 Action::Archive { .. } | Action::ChangeKeys(_) | Action::Reseed | Action::WakeAt(_) => {}

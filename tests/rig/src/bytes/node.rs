@@ -135,6 +135,7 @@ impl Harness {
                 Action::Answer(_) => results += 1,
                 Action::Notify(_)
                 | Action::Store { .. }
+                | Action::Append { .. }
                 | Action::Archive { .. }
                 | Action::ChangeKeys(_)
                 | Action::Reseed

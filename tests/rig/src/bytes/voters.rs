@@ -13,8 +13,8 @@ use bruit_core::requests::ShardRequest;
 use bruit_core::shards::ShardSet;
 use bruit_core::wire::{self, Header, Kind, Message, cluster_tag};
 use bruit_core::{
-    Action, Boot, Broadcast, Command, Config, ConfigError, ElectionMode, Event, Node, NodeId, Slot, Time,
-    Write, virtual_addr,
+    Action, Boot, Broadcast, Command, Config, ConfigError, Destination, ElectionMode, Event, Node, NodeId,
+    Slot, Time, Write, virtual_addr,
 };
 
 use super::group::CLUSTER;
@@ -44,6 +44,7 @@ pub(super) struct Route {
 pub(super) struct Voters {
     pub(super) nodes: Vec<Node>,
     pub(super) disks: Vec<Disk>,
+    drafts: Vec<Disk>,
     /// The body of the latest message of each kind on each route.
     pub(super) samples: BTreeMap<(Kind, Route), Vec<u8>>,
     /// The latest register message of each type and subtype on each route.
@@ -75,11 +76,9 @@ impl Voters {
             voters.command(0, Command::Write(vec![Write::put("large", vec![7; 17_000])]));
 
             let voters = voters.populated();
-            let is_written = |slot| voters.disks[0].contains_key(slot);
-            assert!(
-                [Slot::KvLatest, Slot::MapRecent].iter().all(is_written),
-                "changes are written incrementally"
-            );
+            let is_written =
+                |slot| wire::slot_records(&voters.disks[0][slot]).is_ok_and(|records| records.len() > 1);
+            assert!([Slot::Kv, Slot::Map].iter().all(is_written), "changes are written incrementally");
             voters
         });
         LARGE.clone()
@@ -90,7 +89,8 @@ impl Voters {
         static WITH_REGISTERS: LazyLock<Voters> = LazyLock::new(|| {
             let mut voters = Voters::small();
             for number in 0..30 {
-                voters.register(number % 3, RegisterRequest::put(format!("r{}", number % 4), vec![7; 900]));
+                let (key, len) = if number < 4 { (number, 900) } else { (0, 11_000) };
+                voters.register(number % 3, RegisterRequest::put(format!("r{key}"), vec![7; len]));
             }
 
             voters.disks[1].retain(|slot, _| !matches!(slot, Slot::Registers | Slot::RegistersLog));
@@ -168,6 +168,7 @@ impl Voters {
         let mut voters = Self {
             nodes: indices().map(start).collect(),
             disks: vec![Disk::new(); VOTERS.into()],
+            drafts: vec![Disk::new(); VOTERS.into()],
             samples: BTreeMap::new(),
             register_samples: BTreeMap::new(),
             headers: BTreeMap::new(),
@@ -304,6 +305,15 @@ impl Voters {
                 }
                 Action::Store { slot, serial, bytes } => {
                     self.disks[index].insert(slot, bytes.into_owned());
+                    self.dispatch(index, Event::Stored { slot, serial });
+                }
+                Action::Append { slot, serial, to, offset, bytes } => {
+                    let contents = if to == Destination::Slot { &mut self.disks } else { &mut self.drafts };
+                    let content = contents[index].entry(slot).or_default();
+                    content.splice(offset.min(content.len()).., bytes.into_owned());
+                    if to == Destination::CompleteDraft {
+                        self.disks[index].extend(self.drafts[index].remove_entry(&slot));
+                    }
                     self.dispatch(index, Event::Stored { slot, serial });
                 }
                 Action::Archive { .. } | Action::ChangeKeys(_) => {}

@@ -4,7 +4,7 @@ use core::cell::RefCell;
 use std::rc::Rc;
 
 use bruit_core::locks::LockState;
-use bruit_core::{Answer, Field, Node, Notice, Rejected, Slot};
+use bruit_core::{Answer, Field, Node, Notice, Rejected};
 
 use crate::checks::is_last_tiny_token;
 use crate::kernel::{Applied, Check, Cluster, Happening, Violation};
@@ -22,7 +22,6 @@ impl LimitProbe {
         applied.limit_pending_bytes = counts.limit_pending_bytes;
         applied.limit_quota = counts.limit_quota;
         applied.limit_quota_after_merge = counts.limit_quota_after_merge;
-        applied.limit_kv_latest_slot = counts.limit_kv_latest_slot;
         applied.limit_member_locks = counts.limit_member_locks;
         applied.limit_leader_locks = counts.limit_leader_locks;
         applied.limit_lock_tokens = counts.limit_lock_tokens;
@@ -45,7 +44,6 @@ impl Check<Cluster<Node>> for LimitProbe {
                 Err(Rejected::TooMany { what: Field::Queries, .. }) => counts.limit_queries += 1,
                 _ => {}
             },
-            Happening::Storing { slot: Slot::KvRecent, .. } => counts.limit_kv_latest_slot += 1,
             Happening::Notice { notice: Notice::Lock { state: LockState::Held { token }, .. }, node } => {
                 let is_tiny = cluster.node(node).is_some_and(|node| node.locks().has_tiny_limits());
                 counts.limit_lock_tokens += u64::from(is_tiny && is_last_tiny_token(*token));

@@ -218,7 +218,7 @@ fn wiping_a_majority_requires_a_recovery() {
 fn logs_without_their_snapshots_require_a_recovery() {
     let mut cluster = Cluster::new();
     for _ in 0..30 {
-        cluster.put(&"v".repeat(900));
+        cluster.put(&"v".repeat(20_000));
     }
     cluster.lan.stored.retain(|(_, slot, ..)| *slot != Slot::Registers);
 

@@ -9,7 +9,7 @@ use crate::base::id::NodeId;
 use crate::base::limits::{FRAGMENT_BYTES, KEY_BYTES_MAX, REPLICAS_MAX, SHORT_REGISTER_BYTES};
 use crate::base::time::Time;
 use crate::coordination::registers::codec::Codec;
-use crate::coordination::registers::disk::LogHeader;
+use crate::coordination::registers::log::LogHeader;
 use crate::coordination::registers::message::{
     Accept, Ack, Ballot, Blob, Change, Entry, GAPS_MAX, Gap, Message, Outcome, Process, ReplicaSet, Reply,
     SPAN_BYTES, Span, Stamp, Status, Transfer, Wait,
@@ -151,7 +151,7 @@ fn slots() -> (Vec<u8>, Vec<u8>) {
         stamp: stamp(2),
     };
     let entry = Entry { previous: stamp(1), stamp: stamp(2), changes: vec![row("b")] };
-    (table.encode(), [header.encode(), entry.encode()].concat())
+    (table.freeze().encode(), [header.encode(), entry.encode()].concat())
 }
 
 #[test]

@@ -13,7 +13,6 @@ use crate::base::id::NodeId;
 use crate::base::limits::{REGISTER_CAPACITY_MAX, REGISTER_REQUESTS_MAX};
 use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
-use crate::coordination::registers::codec::Codec as _;
 use crate::coordination::registers::env::{Limits, Output};
 use crate::coordination::registers::message::{
     Accept, Ballot, Change, Entry, Gap, Message, Outcome, Reply, Stamp, Transfer,
@@ -292,10 +291,11 @@ fn replica_downloads_only_the_gaps_of_a_round() {
         let Transfer::Open { id, after, gaps } = open.clone() else { panic!("{open:?}") };
         assert_eq!(gaps, Some(missing.iter().map(|index| Gap { first: *index, last: *index }).collect()));
 
-        let update = || leader.encode_update(after, gaps.as_deref());
-        let opened = last_transfer(with_env(0, |env| Uploads::default().on_open(NodeId(2), id, update, env)));
+        let update = || leader.update(after, gaps.as_deref(), &Limits::DEFAULT);
+        let opened =
+            last_transfer(with_env(0, |env| Uploads::default().on_open(NodeId(2), id, update, 0, env)));
         let out = with_env(0, |env| {
-            replica.download.as_mut().expect("a download runs").on_message(&opened, env);
+            replica.download.as_mut().expect("a download runs").transfer.on_message(&opened, env);
             replica.catch_up(env);
         });
 
@@ -309,5 +309,5 @@ fn replica_downloads_only_the_gaps_of_a_round() {
             open = last_transfer(out);
         }
     }
-    assert_eq!(replica.table.encode(), leader.table.encode());
+    assert_eq!(replica.table.freeze().encode(), leader.table.freeze().encode());
 }

@@ -5,7 +5,6 @@ use crate::api::command::Command;
 use crate::api::event::Event;
 use crate::base::id::Slot;
 use crate::coordination::registers::RegisterState::{NeedsRecovery, WaitingFor};
-use crate::coordination::registers::codec::Codec as _;
 use crate::coordination::registers::message::Stamp;
 use crate::coordination::registers::table::Table;
 use crate::coordination::registers::{LogLoss, Recovery, RegisterRequest, RegisterResponse};
@@ -199,7 +198,7 @@ fn placeholder_of_an_earlier_release_sets_the_fact() {
     let mut placeholder = Table::default();
     placeholder.origin = u64::MAX;
     placeholder.stamp = Stamp::LOST;
-    cluster.lan.stored.push((1, Slot::Registers, 0, placeholder.encode()));
+    cluster.lan.stored.push((1, Slot::Registers, 0, placeholder.freeze().encode()));
 
     cluster.restart(&[1]);
     cluster.assert_needs_recovery(&[1, 2, 3]);

@@ -6,11 +6,11 @@ use std::vec::Vec;
 
 use super::Cluster;
 use super::retries::with_env;
+use crate::api::config::RegistersConfig;
 use crate::api::error::Rejected;
 use crate::api::write::Write;
 use crate::base::id::NodeId;
-use crate::base::limits::{FENCES_MAX, REGISTERS_QUOTA_MAX, REGISTERS_RESERVE_BYTES};
-use crate::coordination::registers::codec::Codec as _;
+use crate::base::limits::{FENCES_MAX, REGISTERS_RESERVE_BYTES};
 use crate::coordination::registers::env::{Directory, Env, Limits, Output};
 use crate::coordination::registers::message::{Change, Entry, Stamp};
 use crate::coordination::registers::quota::{Purpose, check_quota};
@@ -20,7 +20,7 @@ use crate::coordination::registers::table::{ROW_BYTES, Table};
 use crate::coordination::registers::transfer::BLOB_BYTES_MAX;
 use crate::coordination::registers::{Fence, RegisterError, RegisterRequest};
 
-const QUOTA: usize = REGISTERS_QUOTA_MAX as usize;
+const QUOTA: usize = 4 << 20;
 const RESERVE: usize = REGISTERS_RESERVE_BYTES as usize;
 
 /// Returns the write with which the holder of a schedule stores a record.
@@ -32,6 +32,7 @@ fn record(name: &str, bytes: usize) -> RegisterRequest {
 struct Registers {
     replica: Replica,
     has_reserve: Option<bool>,
+    quota: u32,
 }
 
 impl Directory for Option<bool> {
@@ -71,7 +72,11 @@ impl Directory for Option<bool> {
 impl Registers {
     /// Returns registers that an application has filled to the last byte.
     fn full(has_reserve: Option<bool>) -> Self {
-        let mut registers = Self { replica: Replica::default(), has_reserve };
+        Self::full_with_quota(has_reserve, 4 << 20)
+    }
+
+    fn full_with_quota(has_reserve: Option<bool>, quota: u32) -> Self {
+        let mut registers = Self { replica: Replica::default(), has_reserve, quota };
         registers.fill(|name| RegisterRequest::put(name, vec![0; 60_000]));
 
         let mut last = 0;
@@ -83,7 +88,7 @@ impl Registers {
         registers
     }
 
-    const fn bytes(&self) -> usize {
+    fn bytes(&self) -> usize {
         self.replica.table.bytes()
     }
 
@@ -100,6 +105,7 @@ impl Registers {
         with_env(0, |env| {
             let env = Env {
                 directory: &self.has_reserve,
+                settings: &RegistersConfig { quota_bytes: self.quota, ..RegistersConfig::default() },
                 prior_use: &mut *env.prior_use,
                 rng: &mut *env.rng,
                 out: Output::default(),
@@ -202,6 +208,14 @@ fn voter_without_a_record_keeps_the_table_within_4_mib_but_lowers_no_quota() {
     assert!(registers.write(&record("job", 300)));
 }
 
+// Rule I19.
+#[test]
+fn larger_quota_applies_only_without_an_outdated_voter() {
+    let bytes =
+        [Some(false), None, Some(true)].map(|support| Registers::full_with_quota(support, 5 << 20).bytes());
+    assert_eq!(bytes, [QUOTA - RESERVE, QUOTA, 5 << 20]);
+}
+
 #[test]
 fn largest_table_fits_one_transfer() {
     let value_bytes = 20_000;
@@ -212,5 +226,5 @@ fn largest_table_fits_one_transfer() {
     let mut table = Table::default();
     let stamp = Stamp { index: 1 << 61, ..Stamp::default() };
     table.apply(Entry { previous: table.stamp, stamp, changes: rows.chain(fences).collect() });
-    assert!(table.encode().len() < BLOB_BYTES_MAX);
+    assert!(table.freeze().len() < BLOB_BYTES_MAX);
 }

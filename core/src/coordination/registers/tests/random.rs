@@ -13,6 +13,7 @@ use crate::api::action::Notice;
 use crate::api::command::Expect;
 use crate::api::config::RegistersConfig;
 use crate::api::generation::Generation;
+use crate::api::slot_write::{MemorySlots, SlotWrite};
 use crate::api::write::Write;
 use crate::base::id::{NodeId, Slot, Version};
 use crate::base::limits::REGISTER_REQUESTS_MAX;
@@ -44,7 +45,7 @@ const TIMEOUTS_PER_WINDOW: usize = 3;
 
 enum Event {
     Message { from: NodeId, bytes: Vec<u8> },
-    Stored { boot: u64, slot: Slot, serial: u64, bytes: Vec<u8> },
+    Stored { boot: u64, write: SlotWrite },
     Tick,
 }
 
@@ -94,6 +95,7 @@ struct Host {
     next_wake: Option<Time>,
     /// The contents of the snapshot slot and the log slot.
     slots: [Vec<u8>; 2],
+    disk: MemorySlots,
     backup: [Vec<u8>; 2],
     is_partitioned: bool,
     /// The latest snapshot of the watch of [`GROUP`].
@@ -248,8 +250,8 @@ impl World {
             }
         }
 
-        if let Some((slot, serial, bytes)) = out.write {
-            let event = Event::Stored { boot, slot, serial, bytes };
+        if let Some(write) = out.write {
+            let event = Event::Stored { boot, write };
             if self.slow_disk == Some(from) {
                 self.schedule(self.now + Duration::from_millis(400), from, event);
             } else {
@@ -313,8 +315,14 @@ impl World {
                         env,
                     );
                 }),
-                Event::Stored { boot, slot, serial, bytes } if self.current_view.boots[&id] == boot => {
-                    self.host(id).slots[usize::from(slot == Slot::RegistersLog)] = bytes;
+                Event::Stored { boot, write } if self.current_view.boots[&id] == boot => {
+                    let (SlotWrite { slot, serial, .. }, changes_slot) = (&write, write.changes_slot());
+                    let (slot, serial, host) = (*slot, *serial, self.host(id));
+                    host.disk.write(write);
+                    if changes_slot {
+                        host.slots[usize::from(slot == Slot::RegistersLog)]
+                            .clone_from(&host.disk.slots[&slot]);
+                    }
                     self.step(id, &mut |protocol, env| protocol.on_stored(slot, serial, env));
                 }
                 Event::Tick if self.host(id).next_wake == Some(at) => self.step(id, &mut |_, _| {}),

@@ -19,7 +19,7 @@ use crate::coordination::registers::message::{
 use crate::coordination::registers::pending::Timeout;
 use crate::coordination::registers::prior_use::PriorUse;
 use crate::coordination::registers::rounds::Rounds;
-use crate::coordination::registers::transfer::Download;
+use crate::coordination::registers::transfer::{Download, Fetched};
 use crate::coordination::registers::{RegisterRequest, RegisterState};
 use crate::membership::swim::Attempt;
 
@@ -146,14 +146,14 @@ fn poll_is_urgent_in_the_second_half_of_the_timeout() {
 #[test]
 fn download_forwards_its_requests_if_the_first_ones_were_lost() {
     let mut download = Download::of_blob(LEADER, Blob::Remote { handle: 7, len: 2_000 }, Time::ZERO);
-    step(0, |env| assert!(download.poll(env).is_pending()));
-    let (poll, _) = step(3, |env| assert!(download.poll(env).is_pending()));
+    step(0, |env| core::assert_matches!(download.poll(env), Fetched::Piece(_)));
+    let (poll, _) = step(3, |env| core::assert_matches!(download.poll(env), Fetched::Piece(_)));
     let Message::Transfer(Transfer::Fetch { handle, tag, .. }) = poll else { panic!("{poll:?}") };
 
     // The echo arrives directly, because the link is broken only towards the leader.
     let (_, attempt) = step(4, |env| {
         download.on_message(&Transfer::Echo { handle, tag }, env);
-        assert!(download.poll(env).is_pending());
+        core::assert_matches!(download.poll(env), Fetched::Piece(_));
     });
     assert_eq!(attempt, Attempt::Urgent);
 }

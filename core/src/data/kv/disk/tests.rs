@@ -5,21 +5,22 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-use super::LATEST_SLOT_BYTES_MAX;
-use crate::api::action::Action;
 use crate::api::boot::Boot;
 use crate::api::command::{Command, Write};
 use crate::api::config::Config;
 use crate::api::event::Event;
+use crate::api::slot_write::{MemorySlots, SlotWrite};
 use crate::base::id::{Slot, Version};
 use crate::base::rng::{Rng, Stream};
 use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 use crate::node::Node;
 use crate::tests::lan::boot;
-use crate::wire::KvChanges;
+use crate::wire::{KvChanges, KvItem, KvPurpose, KvState, KvWriter};
 
 const SECOND: Duration = Duration::from_secs(1);
+/// The most that the change of one short key may write.
+const SMALL_WRITE_BYTES: usize = 100;
 
 /// The versions of the values without a TTL.
 type Values = SortedMap<String, Version>;
@@ -31,8 +32,7 @@ fn values(node: &Node) -> Values {
 
 /// A pending disk write, with the member's values at the time of the request.
 struct PendingWrite {
-    serial: u64,
-    bytes: Vec<u8>,
+    write: SlotWrite,
     values: Values,
     at: Time,
 }
@@ -44,7 +44,7 @@ struct Host {
     boots: u64,
     /// Each slot has at most one pending write, as in the drivers.
     pending: SortedMap<Slot, PendingWrite>,
-    disk: SortedMap<Slot, Vec<u8>>,
+    disk: MemorySlots,
     /// The values that a restart must restore, and the time of the write that persisted them.
     saved: (Values, Time),
     written: usize,
@@ -54,7 +54,7 @@ impl Host {
     fn new(config: Config) -> Self {
         let node = Node::new(boot(1, 1), config.clone(), Time::ZERO).expect("the configuration is valid");
         let pending = SortedMap::new();
-        let disk = SortedMap::new();
+        let disk = MemorySlots::default();
         let saved = (Values::new(), Time::ZERO);
         let mut host = Self { config, node, now: Time::ZERO, boots: 1, pending, disk, saved, written: 0 };
         host.start();
@@ -64,7 +64,7 @@ impl Host {
     /// Returns a boot with the contents of the disk.
     fn boot(&self) -> Boot {
         let mut boot = boot(1, self.now.as_nanos() + self.boots);
-        boot.restore(|slot| self.disk.get(&slot).cloned());
+        boot.restore(|slot| self.disk.slots.get(&slot).cloned());
         boot
     }
 
@@ -83,12 +83,16 @@ impl Host {
     fn handle(&mut self, event: Event<'_>) {
         let actions = self.node.handle(event, self.now);
         for action in actions {
-            let Action::Store { slot, serial, bytes } = action else { continue };
-            if matches!(slot, Slot::Kv | Slot::KvRecent | Slot::KvLatest) {
-                let values = values(&self.node);
-                self.pending
-                    .insert(slot, PendingWrite { serial, bytes: bytes.into_owned(), values, at: self.now });
+            let Some(mut write) =
+                SlotWrite::of(&action).filter(|it| it.slot == Slot::Kv || it.slot.is_retired())
+            else {
+                continue;
+            };
+            if let Some(earlier) = self.pending.remove(&write.slot) {
+                let next = core::mem::replace(&mut write, earlier.write);
+                write.merge(next);
             }
+            self.pending.insert(write.slot, PendingWrite { write, values: values(&self.node), at: self.now });
         }
     }
 
@@ -98,17 +102,14 @@ impl Host {
 
     /// Makes the pending write of a slot durable, and returns the confirmation to deliver.
     fn sync(&mut self, slot: Slot) -> Option<(Slot, u64)> {
-        let PendingWrite { serial, bytes, values, at } = self.pending.remove(&slot)?;
-        self.written += bytes.len();
-
-        // A write that clears an outdated slot saves nothing, and must not change what a restart restores.
-        let is_clearing = slot != Slot::Kv
-            && KvChanges::read(&bytes).is_ok_and(|changes| changes.entries.iter().next().is_none());
-        if at >= self.saved.1 && !is_clearing {
+        let PendingWrite { write, values, at } = self.pending.remove(&slot)?;
+        self.written += write.bytes.len();
+        if slot == Slot::Kv {
             self.saved = (values, at);
         }
 
-        self.disk.insert(slot, bytes);
+        let serial = write.serial;
+        self.disk.write(write);
         Some((slot, serial))
     }
 
@@ -136,8 +137,8 @@ fn config() -> Config {
 }
 
 /// Runs random writes, deletes and restarts on a slow disk. After each disk write, checks what a restart
-/// would restore.
-fn crash_after_each_write(seed: u8, grace: Duration) -> SortedMap<Slot, usize> {
+/// would restore. Returns the numbers of snapshots and of appends.
+fn crash_after_each_write(seed: u8, grace: Duration) -> SortedMap<bool, usize> {
     let mut config = config();
     config.store.kv_grace = grace;
     let mut host = Host::new(config);
@@ -170,8 +171,8 @@ fn crash_after_each_write(seed: u8, grace: Duration) -> SortedMap<Slot, usize> {
 
         let pending: Vec<Slot> = host.pending.keys().copied().filter(|_| below(3) > 0).collect();
         for slot in pending {
+            *writes.entry(host.pending[&slot].write.append.is_some()).or_insert(0) += 1;
             confirmations.extend(host.sync(slot));
-            *writes.entry(slot).or_insert(0) += 1;
             let restored = host.restored();
             restored.check();
             assert_eq!(
@@ -206,7 +207,7 @@ fn crash_after_any_write_preserves_all_durable_changes() {
             *writes.entry(slot).or_insert(0) += count;
         }
     }
-    assert!(writes.len() == 3 && writes.values().all(|count| *count > 20), "{writes:?}");
+    assert!(writes.len() == 2 && writes.values().all(|count| *count > 20), "{writes:?}");
 }
 
 /// A member with 15 MB of keys, all of them on the disk.
@@ -229,7 +230,7 @@ fn small_change_to_a_large_table_is_persisted_incrementally() {
     host.run(SECOND);
     assert!(host.saved.0.contains_key("flag"));
     host.run(60 * SECOND);
-    assert!(host.written <= LATEST_SLOT_BYTES_MAX, "{} bytes for one flag", host.written);
+    assert!(host.written <= SMALL_WRITE_BYTES, "{} bytes for one flag", host.written);
 
     host.written = 0;
     let seconds = 120;
@@ -258,7 +259,7 @@ fn small_change_after_large_import_is_durable_within_a_second() {
 
 // Rule D14.
 #[test]
-fn change_after_a_bulk_change_waits_for_its_table_but_not_beyond_a_stop_or_ten_seconds() {
+fn change_after_a_bulk_change_does_not_wait_for_an_unconfirmed_table() {
     let tick_for = |host: &mut Host, time| {
         let end = host.now + time;
         while let Some(wake) = host.node.next_wake().filter(|wake| *wake <= end) {
@@ -275,7 +276,7 @@ fn change_after_a_bulk_change_waits_for_its_table_but_not_beyond_a_stop_or_ten_s
         tick_for(&mut host, 2 * SECOND);
         host.write(Vec::from([Write::put("flag", "on")]));
         tick_for(&mut host, 2 * SECOND);
-        assert!(host.pending.values().all(|write| !write.values.contains_key("flag")));
+        assert!(host.pending.values().any(|write| write.values.contains_key("flag")));
 
         if leaves {
             host.handle(Event::Command(Command::Leave { within: SECOND }));
@@ -295,15 +296,16 @@ fn node_without_a_disk_does_not_repeat_its_unconfirmed_changes() {
         lan.run(2_000);
     }
 
-    // This write may exceed the smallest slot, together with the previous change.
+    // This write may be the one after which the log has the size of the table.
     lan.command(1, Command::Kv(Vec::from([Write::put("first", "on")])));
     lan.run(2_000);
-    lan.stored.clear();
+    let slot_len = |lan: &crate::tests::lan::Lan| lan.kv_slots(1)[0].1.len();
+    let before = slot_len(&lan);
 
     lan.command(1, Command::Kv(Vec::from([Write::put("second", "on")])));
     lan.run(2_000);
-    let written: usize = lan.stored.iter().map(|(.., bytes)| bytes.len()).sum();
-    assert!((1..=LATEST_SLOT_BYTES_MAX).contains(&written), "{written} bytes for one flag");
+    let written = slot_len(&lan) - before;
+    assert!((1..=SMALL_WRITE_BYTES).contains(&written), "{written} bytes for one flag");
 }
 
 #[test]
@@ -314,7 +316,7 @@ fn member_that_stops_writes_only_its_pending_changes() {
     host.handle(Event::Command(Command::Leave { within: Duration::ZERO }));
     host.sync_all();
 
-    assert!(host.written <= LATEST_SLOT_BYTES_MAX, "{} bytes for one flag", host.written);
+    assert!(host.written <= SMALL_WRITE_BYTES, "{} bytes for one flag", host.written);
     assert_eq!(values(&host.restored()).len(), 251);
 }
 
@@ -328,69 +330,51 @@ fn deleted_value_is_not_restored_after_its_tombstone_expires() {
     }
     host.run(10 * SECOND);
 
+    // A flush on a slow disk holds back the delete until its tombstone has expired.
+    host.write(Vec::from([Write::put("flag", "on")]));
+    host.handle(Event::Command(Command::FlushKv));
     host.write(Vec::from([Write::delete("long/0")]));
-    for second in 0..60 {
-        host.write(Vec::from([Write::put("flag", format!("{second}"))]));
-        let end = host.now + SECOND;
-        while let Some(wake) = host.node.next_wake().filter(|wake| *wake <= end) {
-            host.now = host.now.max(wake);
-            host.handle(Event::Tick);
-            // The disk is slow, and the next table takes a minute.
-            for slot in [Slot::KvRecent, Slot::KvLatest] {
-                if let Some((slot, serial)) = host.sync(slot) {
-                    host.handle(Event::Stored { slot, serial });
-                }
-            }
-        }
-        host.now = end;
+    while let Some(wake) = host.node.next_wake().filter(|wake| *wake <= Time::from_secs(60)) {
+        host.now = host.now.max(wake);
+        host.handle(Event::Tick);
     }
+    host.sync_all();
+    host.run(2 * SECOND);
 
-    assert!(host.pending.contains_key(&Slot::Kv));
     let restored = values(&host.restored());
     assert!(restored.contains_key("flag") && !restored.contains_key("long/0"), "{restored:?}");
 }
 
-// Rule D14.
-#[test]
-fn incremental_writes_are_ignored_if_they_belong_to_another_table() {
-    let mut host = host_with_large_table();
-    let former = host.disk.clone();
-    host.write(Vec::from([Write::put("flag", "on")]));
-    host.run(5 * SECOND);
-    assert!(host.disk.contains_key(&Slot::KvLatest));
-    assert!(values(&host.restored()).contains_key("flag"));
-
-    // An operator removes the table, or replaces it.
-    let table = host.disk.remove(&Slot::Kv).expect("a table");
-    assert_eq!(values(&host.restored()), Values::new());
-    assert_eq!(former.get(&Slot::Kv), Some(&table));
-    host.disk.insert(Slot::Kv, table[..5].to_vec());
-    assert_eq!(values(&host.restored()), Values::new());
+fn old_entries(stamp: u64, key: &str, state: KvState<'_>) -> Vec<u8> {
+    let mut writer = KvWriter::new(KvPurpose::Fresh);
+    writer.push(&KvItem { stamp, key, state });
+    writer.finish()
 }
 
 // Rule D14.
 #[test]
-fn outdated_changes_do_not_apply_to_a_later_table_with_the_same_bytes() {
+fn changes_of_an_earlier_release_survive_a_crash_at_each_write_of_their_migration() {
+    let table = old_entries(1, "a", KvState::Value(b"1"));
+    let changes = |entries: Vec<u8>| [&[1], &KvChanges::hash_of(&table).to_le_bytes()[..], &entries].concat();
+    let keys = |host: &Host| Vec::from_iter(values(&host.restored()).into_keys());
+
     let mut host = Host::new(config());
-    host.write(Vec::from([Write::put("kept", "1")]));
-    host.now = host.now + SECOND;
-    host.handle(Event::Tick);
-    let first_table = host.pending[&Slot::Kv].bytes.clone();
+    host.disk.slots.extend([
+        (Slot::Kv, table.clone()),
+        (Slot::KvRecent, changes(old_entries(2, "b", KvState::Value(b"2")))),
+        (Slot::KvLatest, changes(old_entries(3, "a", KvState::Deleted { rest: 60_000 }))),
+    ]);
+    host.start();
+    assert_eq!(keys(&host), ["b"]);
 
-    // The table is still being written, so this change goes to a small slot.
-    host.write(Vec::from([Write::put("removed", "1")]));
-    host.now = host.now + SECOND;
-    host.handle(Event::Tick);
-    assert!(host.pending.contains_key(&Slot::KvLatest));
-    host.sync_all();
-    host.run(10 * SECOND);
-
-    host.write(Vec::from([Write::delete("removed")]));
-    host.run(10 * SECOND);
-
-    // Once the tombstone has expired, a new table has the bytes of the first one.
-    host.disk.insert(Slot::Kv, first_table);
-    assert_eq!(Vec::from_iter(values(&host.restored()).into_keys()), ["kept"]);
+    host.write(Vec::from([Write::put("c", "3")]));
+    host.handle(Event::Command(Command::FlushKv));
+    for slot in [Slot::Kv, Slot::KvLatest, Slot::KvRecent] {
+        let (slot, serial) = host.sync(slot).expect("the slot is written");
+        assert_eq!(keys(&host), ["b", "c"]);
+        host.handle(Event::Stored { slot, serial });
+    }
+    assert!(host.disk.slots.iter().all(|(slot, content)| content.is_empty() == slot.is_retired()));
 }
 
 #[test]
@@ -456,8 +440,7 @@ fn flush_is_reported_only_once_a_restart_restores_its_writes() {
         flushes.push((number + 1, key));
         assert!(!host.node.kv().is_stored(number + 1));
 
-        let slots: Vec<Slot> = host.pending.keys().copied().collect();
-        if let Some((slot, serial)) = slots.get(rng.below(4)).and_then(|slot| host.sync(*slot)) {
+        if let Some((slot, serial)) = (rng.below(4) == 0).then(|| host.sync(Slot::Kv)).flatten() {
             host.handle(Event::Stored { slot, serial });
             let restored = host.restored();
             for (_, key) in flushes.extract_if(.., |(flush, _)| host.node.kv().is_stored(*flush)) {

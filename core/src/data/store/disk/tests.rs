@@ -10,6 +10,7 @@ use crate::api::action::Action;
 use crate::api::command::{Answer, Command, Write};
 use crate::api::config::Config;
 use crate::api::event::Event;
+use crate::api::slot_write::{MemorySlots, SlotWrite};
 use crate::base::id::{NodeId, Slot};
 use crate::base::rng::{Rng, Stream};
 use crate::base::sorted::SortedMap;
@@ -30,17 +31,17 @@ fn values(node: &Node) -> Values {
 struct Host {
     node: Node,
     now: Time,
-    /// Each slot's latest request: its serial, its bytes, and the values at that time.
-    pending: SortedMap<Slot, (u64, Vec<u8>, Values)>,
-    disk: SortedMap<Slot, Vec<u8>>,
+    /// The merged requests, and the values at the time of the last one.
+    pending: Option<(SlotWrite, Values)>,
+    disk: MemorySlots,
     written: usize,
 }
 
-fn restore(disk: &SortedMap<Slot, Vec<u8>>, now: Time) -> Node {
+fn restore(disk: &MemorySlots, now: Time) -> Node {
     let mut config = Config::lan("test");
     config.store.grace = 20 * SECOND;
     let mut boot = boot(1, now.as_nanos() + 1);
-    boot.restore(|slot| disk.get(&slot).cloned());
+    boot.restore(|slot| disk.slots.get(&slot).cloned());
 
     let mut node = Node::new(boot, config, now).expect("the disk is valid");
     node.handle(Event::Command(Command::Join { seeds: Vec::new() }), now);
@@ -50,22 +51,26 @@ fn restore(disk: &SortedMap<Slot, Vec<u8>>, now: Time) -> Node {
 impl Host {
     /// Returns a member whose disk has a map of 20 kB.
     fn new() -> Self {
-        let disk = SortedMap::new();
+        let disk = MemorySlots::default();
         let node = restore(&disk, Time::ZERO);
-        let mut host = Self { node, now: Time::ZERO, pending: SortedMap::new(), disk, written: 0 };
+        let mut host = Self { node, now: Time::ZERO, pending: None, disk, written: 0 };
         for key in 0..100 {
             host.write(Write::put(format!("{key}"), [0; 200]));
         }
         host.run(2 * SECOND);
-        host.sync_all();
+        host.sync();
         host
     }
 
     fn handle(&mut self, event: Event<'_>) -> Option<Answer> {
         let mut answer = None;
         for action in self.node.handle(event, self.now) {
-            if let Action::Store { slot: slot @ (Slot::Map | Slot::MapRecent), serial, bytes } = action {
-                self.pending.insert(slot, (serial, bytes.into_owned(), values(&self.node)));
+            if let Some(mut write) = SlotWrite::of(&action).filter(|write| write.slot == Slot::Map) {
+                if let Some((earlier, _)) = self.pending.take() {
+                    let next = core::mem::replace(&mut write, earlier);
+                    write.merge(next);
+                }
+                self.pending = Some((write, values(&self.node)));
             } else if let Action::Answer(result) = action {
                 answer = result.ok();
             }
@@ -92,18 +97,13 @@ impl Host {
         self.now = end;
     }
 
-    /// Completes the pending write of a slot, and returns its serial and its values.
-    fn sync(&mut self, slot: Slot) -> Option<(u64, Values)> {
-        let (serial, bytes, values) = self.pending.remove(&slot)?;
-        self.written += bytes.len();
-        self.disk.insert(slot, bytes);
+    /// Completes the pending write, and returns whether it appends, and its values.
+    fn sync(&mut self) -> Option<(bool, Values)> {
+        let (write @ SlotWrite { slot, serial, append, .. }, values) = self.pending.take()?;
+        self.written += write.bytes.len();
+        self.disk.write(write);
         self.handle(Event::Stored { slot, serial });
-        Some((serial, values))
-    }
-
-    fn sync_all(&mut self) {
-        self.sync(Slot::Map);
-        self.sync(Slot::MapRecent);
+        Some((append.is_some(), values))
     }
 }
 
@@ -115,7 +115,7 @@ fn small_change_of_a_large_map_writes_a_small_file() {
     for second in 0..60 {
         host.write(Write::put("load", [second]));
         host.run(SECOND);
-        host.sync_all();
+        host.sync();
     }
 
     assert!(host.written < 60 * 40, "{} bytes", host.written);
@@ -124,29 +124,18 @@ fn small_change_of_a_large_map_writes_a_small_file() {
 
 // Rule D7.
 #[test]
-fn stop_stores_the_changes_that_wait_for_a_snapshot() {
+fn changes_that_a_failing_disk_holds_stay_proportional_to_the_map() {
     let mut host = Host::new();
-    host.write(Write::put("long", [1; 30_000]));
-    host.run(2 * SECOND);
-    host.write(Write::put("last", "1"));
-    host.run(2 * SECOND);
-    assert!(host.pending.values().all(|(.., values)| !values.contains_key("last")));
+    for second in 0..100 {
+        host.write(Write::put("long", [second; 30_000]));
+        host.run(SECOND);
+    }
 
-    host.handle(Event::Command(Command::Leave { within: SECOND }));
-    host.run(10 * SECOND);
-    host.sync_all();
-    assert_eq!(values(&restore(&host.disk, host.now))["last"], b"1");
-}
-
-// Rule D7.
-#[test]
-fn snapshot_that_is_never_confirmed_is_replaced() {
-    let mut host = Host::new();
-    host.write(Write::put("long", [1; 30_000]));
-    host.run(2 * SECOND);
-    host.write(Write::delete("long"));
-    host.run(12 * SECOND);
-    assert!(!host.pending[&Slot::Map].2.contains_key("long"));
+    let (write, _) = host.pending.as_ref().expect("the map is being written");
+    assert!(write.bytes.len() < 15 * 30_000, "{} bytes", write.bytes.len());
+    host.run(SECOND);
+    host.sync();
+    assert_eq!(values(&restore(&host.disk, host.now))["long"], [99; 30_000]);
 }
 
 // Rule D7.
@@ -155,13 +144,12 @@ fn crash_after_any_write_restores_the_latest_durable_map() {
     let mut rng = Rng::new([1; 32], Stream::Kv);
     let mut below = move |end: u64| rng.next_u64() % end;
     let mut host = Host::new();
-    let mut durable = (0, values(&host.node));
     let mut counts = SortedMap::new();
 
     for step in 0..600_u64 {
         for _ in 0..below(3) {
             let key = format!("{}", below(150));
-            let put = Write::put(key.as_str(), step.to_le_bytes().repeat(30));
+            let put = Write::put(key.as_str(), step.to_le_bytes().repeat(150));
             host.write(match below(12) {
                 0 => Write::delete(key.as_str()),
                 1 => put.ttl(5 * SECOND),
@@ -170,17 +158,14 @@ fn crash_after_any_write_restores_the_latest_durable_map() {
         }
         host.run(Duration::from_millis(100 + below(1_500)));
 
-        for slot in [Slot::Map, Slot::MapRecent].into_iter().filter(|_| below(3) == 0).collect::<Vec<_>>() {
-            let Some(stored) = host.sync(slot) else { continue };
-            *counts.entry(slot).or_insert(0) += 1;
-            durable = durable.max(stored);
-            assert_eq!(values(&restore(&host.disk, host.now)), durable.1, "step {step}, after {slot:?}");
+        if let Some((is_append, stored)) = (below(3) == 0).then(|| host.sync()).flatten() {
+            *counts.entry(is_append).or_insert(0) += 1;
+            assert_eq!(values(&restore(&host.disk, host.now)), stored, "step {step}");
         }
 
         if below(50) == 0 {
             host.node = restore(&host.disk, host.now);
-            host.pending.clear();
-            durable.0 = 0;
+            host.pending = None;
         }
     }
     assert!(counts.len() == 2 && counts.values().all(|count| *count > 10), "{counts:?}");
@@ -198,15 +183,17 @@ fn flush_is_reported_only_once_a_restart_restores_its_writes() {
         host.write(Write::put("step", step.to_be_bytes().repeat(200)));
         flushes.push((host.flush(), step));
 
-        host.sync([Slot::Map, Slot::MapRecent][usize::from(rng.next_u64().is_multiple_of(2))]);
+        if rng.next_u64().is_multiple_of(2) {
+            host.sync();
+        }
         for (_, step) in flushes.extract_if(.., |(flush, _)| host.node.store().is_stored(*flush)) {
             let restored = values(&restore(&host.disk, host.now));
             assert!(restored["step"][..8] >= step.to_be_bytes()[..], "step {step}");
         }
     }
 
-    host.sync_all();
-    host.sync_all();
+    host.sync();
+    host.sync();
     assert!(flushes.iter().all(|(flush, _)| host.node.store().is_stored(*flush)));
 }
 
@@ -216,12 +203,12 @@ fn flush_stores_a_value_with_a_ttl_only_if_it_replaces_a_lasting_one() {
     let mut host = Host::new();
     host.write(Write::put("new", "x").ttl(60 * SECOND));
     let flush = host.flush();
-    assert!(host.pending.is_empty() && host.node.store().is_stored(flush));
+    assert!(host.pending.is_none() && host.node.store().is_stored(flush));
 
     host.write(Write::put("1", "x").ttl(60 * SECOND));
     let flush = host.flush();
     assert!(!host.node.store().is_stored(flush));
-    host.sync_all();
+    host.sync();
     assert!(host.node.store().is_stored(flush));
     assert!(!values(&restore(&host.disk, host.now)).contains_key("1"));
 }
@@ -232,14 +219,15 @@ fn flush_ends_under_continuing_writes_on_a_disk_that_is_slower_than_the_timer() 
     let mut host = Host::new();
     host.write(Write::put("load", "0"));
     let flush = host.flush();
-    let (serial, ..) = host.pending.remove(&Slot::MapRecent).expect("the flush has begun a write");
+    let (write @ SlotWrite { serial, .. }, _) = host.pending.take().expect("the flush has begun a write");
+    host.disk.write(write);
 
     host.write(Write::put("load", "1"));
     host.run(3 * SECOND);
-    host.handle(Event::Stored { slot: Slot::MapRecent, serial });
+    host.handle(Event::Stored { slot: Slot::Map, serial });
     assert!(host.node.store().is_stored(flush));
 
     host.run(SECOND);
-    host.sync_all();
+    host.sync();
     assert_eq!(values(&restore(&host.disk, host.now))["load"], b"1");
 }

@@ -9,7 +9,7 @@ use crate::client::connection::{Agent, CodedResponse, EXIT_OUTCOME_UNKNOWN, RESP
 use crate::client::kv::unexpected_reply;
 use crate::protocol::info::InfoView;
 use crate::protocol::refusal::Code;
-use crate::protocol::registers::FenceView;
+use crate::protocol::registers::{FenceView, RegisterView};
 use crate::protocol::{Reply, Request};
 
 /// The exit code of a request that has timed out, and never takes effect.
@@ -18,8 +18,8 @@ pub(crate) const EXIT_UNAVAILABLE: u8 = 4;
 /// the same name. It differs from that of a missing register.
 pub(super) const EXIT_FENCE_REFUSED: u8 = 6;
 
-/// The additional time for a request that transfers the whole table. 4 MiB take this long at 56 kbit/s.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(600);
+/// The additional time for a request that transfers the whole table. 256 MiB take this long at 600 kbit/s.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug)]
 pub(crate) struct Session {
@@ -72,6 +72,33 @@ impl Session {
         inspect: impl FnOnce(&CodedResponse),
     ) -> Result<Reply, Failure> {
         let line = Agent::send(&self.stream, request)?.response_line(Some(self.response_timeout(request)));
+        Self::parse(request, line, inspect)
+    }
+
+    /// Lists a prefix atomically, without keeping the list. It leaves unused registers unused.
+    pub(crate) fn for_each_register(
+        &self,
+        prefix: &str,
+        fence: Option<FenceView>,
+        inspect: impl FnOnce(&CodedResponse),
+        on_register: &mut dyn FnMut(RegisterView),
+    ) -> Result<(), Failure> {
+        let prefix = prefix.to_owned();
+        let request = Request::RegisterList { prefix, fence, inspect: Some(true), limit: None, after: None };
+        let timeout = Some(self.response_timeout(&request));
+        let line = Agent::send(&self.stream, &request)?.streamed_response_line(timeout, on_register);
+
+        let Reply::Registers(_) = Self::parse(&request, line, inspect)? else {
+            return Err(unexpected_reply());
+        };
+        Ok(())
+    }
+
+    fn parse(
+        request: &Request,
+        line: Result<String, Failure>,
+        inspect: impl FnOnce(&CodedResponse),
+    ) -> Result<Reply, Failure> {
         let response = line.and_then(|line| {
             let unreadable = |error| Failure::NoAgent(format!("cannot read the agent's response ({error})"));
             serde_json::from_str(&line).map_err(unreadable)

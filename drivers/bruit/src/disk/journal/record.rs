@@ -195,6 +195,10 @@ impl ActionHasher {
                 self.bytes(bytes);
                 fmt::Write::write_fmt(self, format_args!("store {slot:?} {serial}"))
             }
+            Action::Append { slot, serial, to, offset, bytes } => {
+                self.bytes(bytes);
+                fmt::Write::write_fmt(self, format_args!("append {slot:?} {serial} {to:?} {offset}"))
+            }
             Action::Answer(answer) => fmt::Write::write_fmt(self, format_args!("answer {answer:?}")),
             Action::Notify(notice) => fmt::Write::write_fmt(self, format_args!("notify {notice:?}")),
             Action::Reseed => fmt::Write::write_str(self, "reseed"),

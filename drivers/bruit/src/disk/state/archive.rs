@@ -9,7 +9,8 @@ use std::sync::atomic::Ordering;
 use bruit_core::quorum::Roster;
 use bruit_core::registers::{Register, Salvage};
 use bruit_core::sorted::{SortedMap, SortedSet};
-use bruit_core::wire::{KvChanges, KvEntries, KvState, MapFiles};
+use bruit_core::state_file;
+use bruit_core::wire::{KvChanges, KvEntries, KvState, MapFiles, slot_records};
 use bruit_core::{Boot, Config, Layers, Node, NodeId, Slot, Time};
 
 use super::StateDir;
@@ -18,7 +19,7 @@ use super::archive_names::{
     read_generations, tagged_path,
 };
 use super::file_system::{FileSystem, Os};
-use super::wal::{self, Condition, Replay};
+use super::old_wal::{Condition, Replay};
 use super::{StateError, io_error};
 
 /// An archived roster, member map and KV store. The member does not use them until it returns to the cluster
@@ -78,7 +79,7 @@ impl Archive {
         for slot in CLUSTER_SLOTS.into_iter().filter(|slot| !REGISTER_SLOTS.contains(slot)) {
             let path = path_of(slot);
             let Ok(Some(bytes)) = fs.read(&path) else { continue };
-            if self.add(slot, &bytes, &mut keys, &mut map).is_none() {
+            if self.add(slot, bytes, &mut keys, &mut map).is_none() {
                 self.damaged.push(path);
             }
         }
@@ -115,23 +116,30 @@ impl Archive {
 
     /// Returns the content of a register slot even if its checksum is wrong, because it may be the only copy.
     fn salvage_slot(&mut self, fs: &dyn FileSystem, slot: Slot, path: &Path) -> Option<Vec<u8>> {
-        let file = fs.read(path).ok()?.filter(|file| !wal::is_marker(file))?;
-        if let Ok((_, content)) = bruit_core::state_file::decode(slot, &file) {
-            return Some(content.to_vec());
+        let file = fs.read(path).ok()?.filter(|file| state_file::wal_marker_owner(file).is_none())?;
+        let read = state_file::read(slot, file.clone()).ok();
+        if let Some(intact) = read.filter(|read| read.condition == state_file::Condition::Intact) {
+            return Some(intact.content);
         }
 
         self.damaged.push(path.to_owned());
-        Some(file.get(wal::CONTENT_AT..).unwrap_or_default().to_vec())
+        Some(state_file::salvage(&file))
     }
 
-    /// Adds a file. `map` keeps the snapshot of the member map for the file of its changes.
-    fn add(&mut self, slot: Slot, bytes: &[u8], keys: &mut MergedKv, map: &mut Vec<u8>) -> Option<()> {
-        let (_, content) = bruit_core::state_file::decode(slot, bytes).ok()?;
+    /// Adds a file, and returns `None` if it is damaged. `map` keeps the member map for the file of its changes.
+    fn add(&mut self, slot: Slot, bytes: Vec<u8>, keys: &mut MergedKv, map: &mut Vec<u8>) -> Option<()> {
+        let file = state_file::read(slot, bytes).ok()?;
+        let content = &file.content[..];
+        if slot.is_retired() && content.is_empty() {
+            return Some(());
+        }
 
         if slot == Slot::Roster {
             self.roster = Some(roster(content)?);
         } else if slot == Slot::Kv {
-            keys.add(KvEntries::read(content).ok()?);
+            for record in slot_records(content).ok()? {
+                keys.add(KvEntries::read(record).ok()?);
+            }
             keys.table = Some(KvChanges::hash_of(content));
         } else if matches!(slot, Slot::KvRecent | Slot::KvLatest) {
             let changes = KvChanges::read(content).ok()?;
@@ -147,7 +155,7 @@ impl Archive {
             files.add_changes(content).ok()?;
             self.set_map(files);
         }
-        Some(())
+        (file.condition == state_file::Condition::Intact).then_some(())
     }
 
     fn set_map(&mut self, files: MapFiles<'_>) {

@@ -23,7 +23,7 @@ pub(super) const CLUSTER_SLOTS: [Slot; 9] = [
 /// The slots of the registers. They survive a change of the generation, because they may be the only copy.
 pub(crate) const REGISTER_SLOTS: [Slot; 2] = [Slot::Registers, Slot::RegistersLog];
 
-/// The write-ahead log of [`Slot::RegistersLog`].
+/// The write-ahead log in which releases before 0.3 keep [`Slot::RegistersLog`] while they run.
 pub(super) const WAL_FILE: &str = "registers-log.wal";
 
 /// The files that make up one copy of the registers.
@@ -65,8 +65,9 @@ pub(super) fn read_generations(
     };
 
     let corrupt = |reason| StateError::Corrupt { path: path.to_owned(), reason };
-    let (owner, content) = bruit_core::state_file::decode(Slot::Generations, &bytes)
-        .map_err(|damage| corrupt(damage.reason()))?;
-    let lives = Generations::read(content).map_err(|_| corrupt("this version cannot read its owner"))?;
-    Ok(Some((owner, lives)))
+    let file =
+        bruit_core::state_file::read(Slot::Generations, bytes).map_err(|damage| corrupt(damage.reason()))?;
+    let lives =
+        Generations::read(&file.content).map_err(|_| corrupt("this version cannot read its owner"))?;
+    Ok(Some((file.owner, lives)))
 }

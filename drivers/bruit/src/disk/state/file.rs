@@ -3,6 +3,8 @@
 use std::io;
 use std::path::Path;
 
+use bruit_core::Slot;
+
 use super::file_system::FileSystem;
 
 /// Files up to this size are written without a free-space check.
@@ -24,6 +26,15 @@ pub(crate) enum SpaceBudget {
     KeepReserve,
     /// All free space except twice the reserve for essential state.
     KeepDoubleReserve,
+}
+
+impl SpaceBudget {
+    /// The application's data must leave disk space for the other files, which hold essential state such as election
+    /// promises.
+    pub(super) fn of(slot: Slot) -> Self {
+        let is_data = slot.is_log() || slot.is_retired() || slot == Slot::Registers;
+        if is_data { Self::KeepReserve } else { Self::All }
+    }
 }
 
 /// Replaces a file atomically, by renaming a temporary file. On failure, the temporary file is removed.

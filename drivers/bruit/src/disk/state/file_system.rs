@@ -57,6 +57,9 @@ pub(super) struct FileStatus {
 pub(super) trait OpenFile {
     fn write_at(&mut self, offset: usize, bytes: &[u8]) -> io::Result<()>;
 
+    /// Fills `bytes` from the start of a file that was [opened](FileSystem::open).
+    fn read_start(&mut self, bytes: &mut [u8]) -> io::Result<()>;
+
     /// Makes the content durable. After a failure, a second call can succeed without writing anything.
     fn sync(&mut self) -> io::Result<()>;
 }
@@ -64,6 +67,11 @@ pub(super) trait OpenFile {
 /// A file that is open for reading.
 pub(super) trait HeldFile: fmt::Debug + Send {
     fn read_all(&mut self) -> io::Result<Vec<u8>>;
+
+    /// Returns the file's size, or 0 if that is unknown.
+    fn len(&self) -> u64 {
+        0
+    }
 }
 
 /// The operating system's file system.
@@ -134,7 +142,7 @@ impl FileSystem for Os {
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
-        Ok(Box::new(private_file().open(path)?))
+        Ok(Box::new(private_file().read(true).open(path)?))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -164,6 +172,11 @@ impl OpenFile for fs::File {
         self.write_all(bytes)
     }
 
+    fn read_start(&mut self, bytes: &mut [u8]) -> io::Result<()> {
+        self.rewind()?;
+        self.read_exact(bytes)
+    }
+
     fn sync(&mut self) -> io::Result<()> {
         self.sync_data()
     }
@@ -175,5 +188,9 @@ impl HeldFile for fs::File {
         self.rewind()?;
         self.read_to_end(&mut bytes)?;
         Ok(bytes)
+    }
+
+    fn len(&self) -> u64 {
+        self.metadata().map_or(0, |metadata| metadata.len())
     }
 }

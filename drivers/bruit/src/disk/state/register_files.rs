@@ -1,4 +1,4 @@
-//! Operations on the three register files as a group.
+//! Operations on the register files as a group.
 
 use std::path::PathBuf;
 
@@ -57,8 +57,7 @@ impl StateDir {
         !REGISTER_FILES.iter().any(|name| self.fs.exists(&self.path.join(name)))
     }
 
-    /// Writes the log to its slot's file, and then removes the WAL. It always writes a new file, because an
-    /// earlier fsync of the existing file may have failed.
+    /// Writes the log to its slot's file, and then removes the WAL of an earlier release.
     pub(super) fn write_log_without_wal(&self, log: &[u8]) -> Result<(), StateError> {
         let wal = self.path.join(WAL_FILE);
         // Removing the WAL frees more space than this write takes.

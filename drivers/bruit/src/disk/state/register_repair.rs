@@ -5,10 +5,11 @@
 
 use bruit_core::Slot;
 use bruit_core::registers::{LogLoss, Salvage};
+use bruit_core::state_file::{self, Contents};
 
 use super::archive_names::{REGISTER_SLOTS, WAL_FILE, damaged_tag, tagged_path};
-use super::wal::{self, Condition, Replay};
-use super::{StateDir, StateError};
+use super::old_wal::{Condition, Replay};
+use super::{BROKEN, StateDir, StateError, TORN};
 use crate::base::trouble::Trouble;
 
 const SNAPSHOT_FILE: &str = Slot::Registers.file_name();
@@ -21,6 +22,8 @@ enum SlotFile {
     /// The WAL has the content.
     Marker,
     Content(Vec<u8>),
+    /// The readable part of the content, and what is known about the rest.
+    Incomplete(Vec<u8>, Fault),
 }
 
 /// A fault in one register file.
@@ -57,7 +60,9 @@ impl Repair {
     pub(super) fn plan(dir: &StateDir) -> Result<Self, StateError> {
         let mut repair = Self::plan_for_log(dir)?;
 
-        if let SlotFile::Damaged(reason) = read_slot(dir, Slot::Registers)? {
+        if let SlotFile::Damaged(reason) | SlotFile::Incomplete(_, Fault { reason, .. }) =
+            read_slot(dir, Slot::Registers)?
+        {
             repair.faults.push(Fault::certain(SNAPSHOT_FILE, reason));
             repair.removes_snapshot = true;
         }
@@ -68,6 +73,7 @@ impl Repair {
         let (log, fault) = match (read_slot(dir, Slot::RegistersLog)?, dir.read(&dir.path.join(WAL_FILE))?) {
             (SlotFile::Missing | SlotFile::Content(_), None) => return Ok(Self::default()),
             (SlotFile::Damaged(reason), None) => (Vec::new(), Some(Fault::certain(LOG_FILE, reason))),
+            (SlotFile::Incomplete(log, fault), _) => (log, Some(fault)),
             (SlotFile::Marker, None) => {
                 (Vec::new(), Some(Fault::certain(LOG_FILE, "its write-ahead log is missing")))
             }
@@ -99,10 +105,10 @@ impl Repair {
     pub(super) fn check_pair(&mut self, slots: &[(Slot, Vec<u8>)]) {
         let fault = match REGISTER_SLOTS.map(|wanted| slots.iter().find(|(slot, _)| *slot == wanted)) {
             [Some(_), None] => Fault::certain(SNAPSHOT_FILE, "registers-log.slot is missing"),
-            [None, Some((_, log))] if Salvage::read(&[], log).has_gaps => {
+            [None, Some((_, log))] if Salvage::finds_gaps(&[], log) => {
                 Fault::certain(LOG_FILE, "registers.slot is missing")
             }
-            [Some((_, snapshot)), Some((_, log))] if Salvage::read(snapshot, log).has_gaps => {
+            [Some((_, snapshot)), Some((_, log))] if Salvage::finds_gaps(snapshot, log) => {
                 Fault::possible(SNAPSHOT_FILE, "it is older than registers-log.slot")
             }
             _ => return,
@@ -130,6 +136,11 @@ impl Repair {
         Ok(())
     }
 
+    /// Returns whether a remaining step replaces or removes the file of a slot.
+    pub(super) fn changes(&self, slot: Slot) -> bool {
+        slot == Slot::Registers && self.removes_snapshot || slot == Slot::RegistersLog && self.log.is_some()
+    }
+
     pub(super) fn has_certain_loss(&self) -> bool {
         self.faults.iter().any(|fault| fault.loss == LogLoss::Certain)
     }
@@ -152,9 +163,20 @@ fn read_slot(dir: &StateDir, slot: Slot) -> Result<SlotFile, StateError> {
     let path = dir.file(slot);
     let Some(bytes) = dir.read(&path)? else { return Ok(SlotFile::Missing) };
 
-    Ok(match dir.decode(&path, slot, &bytes) {
-        Ok(content) => SlotFile::Content(content),
-        Err(_) if wal::is_marker(&bytes) => SlotFile::Marker,
+    if state_file::wal_marker_owner(&bytes).is_some() {
+        return Ok(SlotFile::Marker);
+    }
+
+    Ok(match dir.decode(&path, slot, bytes) {
+        Ok(Contents { content, condition, .. }) => match condition {
+            state_file::Condition::Intact => SlotFile::Content(content),
+            state_file::Condition::Torn => {
+                SlotFile::Incomplete(content, Fault::possible(slot.file_name(), TORN))
+            }
+            state_file::Condition::Broken => {
+                SlotFile::Incomplete(content, Fault::certain(slot.file_name(), BROKEN))
+            }
+        },
         Err(StateError::Corrupt { reason, .. }) => SlotFile::Damaged(reason),
         Err(_) => SlotFile::Damaged("written by another member"),
     })
@@ -169,8 +191,8 @@ fn choose_log(slot: SlotFile, wal: Replay<'_>) -> (Vec<u8>, Option<Fault>) {
         }
         // No crash removes the slot's file, so the WAL may be a remnant of an old backup.
         (SlotFile::Missing, _) => Some(Fault::certain(WAL_FILE, "registers-log.slot is missing")),
-        (_, Condition::Broken) => Some(Fault::certain(WAL_FILE, "a confirmed record is unreadable")),
-        (_, Condition::Doubtful) => Some(Fault::possible(WAL_FILE, "a record is torn or damaged")),
+        (_, Condition::Broken) => Some(Fault::certain(WAL_FILE, BROKEN)),
+        (_, Condition::Doubtful) => Some(Fault::possible(WAL_FILE, TORN)),
         // Only release 0.1.3 overwrites the slot's file in place, so that a crash can tear it.
         (SlotFile::Damaged(reason), _) if !wal.is_legacy => Some(Fault::possible(LOG_FILE, reason)),
         (_, Condition::Intact) => None,

@@ -2,7 +2,7 @@ use std::fs;
 
 use bruit_core::quorum::{Roster, RosterVersion};
 use bruit_core::wire::Segment;
-use bruit_core::{Action, Boot, Command, Config, Event, Generation, Generations, Node, NodeId, Time, Write};
+use bruit_core::{Boot, Command, Config, Event, Generation, Generations, Node, NodeId, Time, Write};
 
 use super::*;
 use crate::base::trouble::Trouble;
@@ -358,10 +358,12 @@ fn returning_to_a_former_cluster_restores_its_archived_state() {
 
 #[test]
 fn archive_includes_latest_kv_changes() {
-    fn handle_and_store(node: &mut Node, event: Event<'_>, now: Time, state: &StateDir) {
+    fn handle_and_store(node: &mut Node, event: Event<'_>, now: Time, state: &mut (StateDir, WrittenFiles)) {
         for action in node.handle(event, now) {
-            if let Action::Store { slot, serial, bytes } = action {
-                state.write(slot, &bytes).expect("written");
+            if let Some(write @ bruit_core::SlotWrite { slot, serial, .. }) =
+                bruit_core::SlotWrite::of(&action)
+            {
+                state.1.write(&state.0, &write).expect("written");
                 handle_and_store(node, Event::Stored { slot, serial }, now, state);
             }
         }
@@ -369,12 +371,12 @@ fn archive_includes_latest_kv_changes() {
 
     let dir = tempfile::tempdir().expect("a directory");
     start(dir.path(), "staging", "a").expect("opened");
-    let state = open_as(dir.path(), "a");
+    let mut state = (open_as(dir.path(), "a"), WrittenFiles::default());
     let addr = "192.0.2.1:7946".parse().expect("an address");
     let mut boot = Boot::new(NodeId::from_name("a"), "a", addr, 1, [1; 32]);
     boot.restore(|_| None);
     let mut node = Node::new(boot, Config::local("staging"), Time::ZERO).expect("valid");
-    handle_and_store(&mut node, Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO, &state);
+    handle_and_store(&mut node, Event::Command(Command::Join { seeds: Vec::new() }), Time::ZERO, &mut state);
 
     let changes = [
         Write::put("a", [7; 60_000]),
@@ -387,12 +389,11 @@ fn archive_includes_latest_kv_changes() {
             &mut node,
             Event::Command(Command::Kv(vec![change])),
             Time::from_secs(2 * second),
-            &state,
+            &mut state,
         );
-        handle_and_store(&mut node, Event::Tick, Time::from_secs(2 * second + 1), &state);
+        handle_and_store(&mut node, Event::Tick, Time::from_secs(2 * second + 1), &mut state);
     }
     drop(state);
-    assert!(dir.path().join("kv-latest.slot").exists());
     start(dir.path(), "prod", "a").expect_err("the KV store belongs to another cluster");
 
     return_to(dir.path(), "prod").expect("opened");

@@ -1,15 +1,16 @@
-//! The queue of one writer thread. Each file has at most one pending write, which a newer write replaces.
+//! The queue of one writer thread. Each file has at most one pending write, into which a newer write is merged.
 //!
 //! The slots that other members wait for have priority: a voter cannot vote until its ballot is on disk.
 //! Every other slot is delayed by a bounded number of writes.
 
+use std::fmt::Debug;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
 use bruit_core::sorted::SortedMap;
-use bruit_core::{ArchiveTag, Backoff, Slot};
+use bruit_core::{ArchiveTag, Backoff, Slot, SlotWrite};
 
 /// The initial delay before a failed write is retried.
 pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -33,8 +34,16 @@ pub(crate) const OVERTAKES_MAX: u64 = 8;
 /// The interval between checks for deleted files.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Identifies a file that is written as a whole: a state file, or a file of the application.
-pub(crate) trait FileId: Clone + Ord + Send + 'static {
+/// Identifies a state file, or a file of the application.
+pub(crate) trait FileId: Clone + Debug + Ord + Send + 'static {
+    type Write: Debug + Send;
+
+    /// Returns the file of a write, and the number of its bytes.
+    fn of(write: &Self::Write) -> (Self, usize);
+
+    /// Adds the next write of a file to one that has not succeeded yet.
+    fn merge(write: &mut Self::Write, next: Self::Write);
+
     /// Returns the number of later writes that may overtake a write of this file.
     fn overtakes_max(&self) -> u64;
 
@@ -46,6 +55,16 @@ pub(crate) trait FileId: Clone + Ord + Send + 'static {
 }
 
 impl FileId for Slot {
+    type Write = SlotWrite;
+
+    fn of(write: &SlotWrite) -> (Self, usize) {
+        (write.slot, write.bytes.len())
+    }
+
+    fn merge(write: &mut SlotWrite, next: SlotWrite) {
+        write.merge(next);
+    }
+
     fn overtakes_max(&self) -> u64 {
         if URGENT_SLOTS.contains(self) { 0 } else { OVERTAKES_MAX }
     }
@@ -57,20 +76,15 @@ impl FileId for Slot {
     fn backoff(&self) -> Backoff {
         Backoff::new(
             RETRY_DELAY,
-            if matches!(self, Self::Map | Self::MapRecent | Self::Kv) {
-                RETRY_DELAY_MAX
-            } else {
-                RETRY_DELAY
-            },
+            if matches!(self, Self::Map | Self::Kv) { RETRY_DELAY_MAX } else { RETRY_DELAY },
         )
     }
 }
 
 /// A queued write of one file.
 #[derive(Debug)]
-struct PendingWrite {
-    serial: u64,
-    bytes: Vec<u8>,
+struct PendingWrite<F: FileId> {
+    write: F::Write,
     /// The position in the queue, and the rank. The lowest is written first.
     position: (u64, u64),
 }
@@ -93,8 +107,8 @@ pub(super) struct Backup {
 }
 
 #[derive(Debug)]
-pub(crate) struct PendingWrites<F = Slot> {
-    files: SortedMap<F, PendingWrite>,
+pub(crate) struct PendingWrites<F: FileId = Slot> {
+    files: SortedMap<F, PendingWrite<F>>,
     pub(crate) failed: SortedMap<F, FailedWrite>,
     /// The number of writes queued so far.
     arrivals: u64,
@@ -111,7 +125,7 @@ pub(crate) struct PendingWrites<F = Slot> {
     has_ended: bool,
 }
 
-impl<F> Default for PendingWrites<F> {
+impl<F: FileId> Default for PendingWrites<F> {
     fn default() -> Self {
         Self {
             files: SortedMap::new(),
@@ -129,26 +143,30 @@ impl<F> Default for PendingWrites<F> {
 }
 
 impl<F: FileId> PendingWrites<F> {
-    /// Queues a write. If it replaces a queued write of the same file, it keeps that write's position, so
+    /// Queues a write. If it joins a queued write of the same file, it keeps that write's position, so
     /// that a file that changes constantly is not starved.
-    pub(super) fn add(&mut self, file: F, serial: u64, bytes: Vec<u8>) {
+    pub(super) fn add(&mut self, write: F::Write) {
         self.backup.is_due |= std::mem::take(&mut self.backup.is_requested);
         self.arrivals += 1;
 
-        let last = (self.dequeued + file.overtakes_max(), file.rank(self.arrivals));
-        let position = self.files.get(&file).map_or(last, |older| older.position);
-        self.files.insert(file, PendingWrite { serial, bytes, position });
+        let (file, _) = F::of(&write);
+        if let Some(older) = self.files.get_mut(&file) {
+            return F::merge(&mut older.write, write);
+        }
+        let position = (self.dequeued + file.overtakes_max(), file.rank(self.arrivals));
+        self.files.insert(file, PendingWrite { write, position });
     }
 
     /// Returns the time at which a write may be attempted, if its file is backing off.
-    fn retry_at(&self, file: &F, write: &PendingWrite) -> Option<Instant> {
+    fn retry_at(&self, file: &F, pending: &PendingWrite<F>) -> Option<Instant> {
         let failed = self.failed.get(file)?;
         // A smaller write may fit on the disk, so it waits only for the initial delay.
-        Some(failed.at + if write.bytes.len() < failed.len { file.backoff().first } else { failed.delay })
+        let (_, len) = F::of(&pending.write);
+        Some(failed.at + if len < failed.len { file.backoff().first } else { failed.delay })
     }
 
     /// Dequeues the next write that is not backing off.
-    pub(super) fn take(&mut self, now: Instant) -> Option<(F, u64, Vec<u8>)> {
+    pub(super) fn take(&mut self, now: Instant) -> Option<F::Write> {
         let ready = self.files.iter().filter(|(file, write)| {
             // Closing the queue cancels the backoff.
             self.closed || self.retry_at(file, write).is_none_or(|end| end <= now)
@@ -157,26 +175,27 @@ impl<F: FileId> PendingWrites<F> {
 
         self.dequeued += 1;
         self.in_progress = Some(file.clone());
-        self.files.remove(&file).map(|write| (file, write.serial, write.bytes))
+        self.files.remove(&file).map(|pending| pending.write)
     }
 
-    /// Queues a failed write for a retry, behind the other writes. A newer queued write of the same file is
-    /// retried in its place.
+    /// Queues a failed write for a retry, behind the other writes. A newer queued write of the same file joins it.
     ///
-    /// Does nothing once the queue is closed, so that a full disk cannot prevent the process from exiting.
-    pub(crate) fn requeue(&mut self, file: F, serial: u64, bytes: Vec<u8>, now: Instant) {
-        if self.closed {
+    /// There is no retry once the queue is closed, so that a full disk cannot prevent the process from exiting.
+    pub(crate) fn requeue(&mut self, mut write: F::Write, now: Instant) {
+        let (file, len) = F::of(&write);
+        if let Some(newer) = self.files.remove(&file) {
+            F::merge(&mut write, newer.write);
+        } else if self.closed {
             return;
         }
 
         let delay =
             file.backoff().after(self.failed.get(&file).map_or(Duration::ZERO, |before| before.delay));
-        self.failed.insert(file.clone(), FailedWrite { at: now, delay, len: bytes.len() });
+        self.failed.insert(file.clone(), FailedWrite { at: now, delay, len });
 
         self.arrivals += 1;
         let position = (self.dequeued + OVERTAKES_MAX, file.rank(self.arrivals));
-        let failed = PendingWrite { serial, bytes, position };
-        self.files.entry(file).or_insert(failed).position = position;
+        self.files.insert(file, PendingWrite { write, position });
     }
 
     /// Returns the time of the earliest retry.
@@ -186,20 +205,20 @@ impl<F: FileId> PendingWrites<F> {
 }
 
 /// The next job of the writer thread.
-pub(crate) enum Job<F> {
-    Write(F, u64, Vec<u8>),
+pub(crate) enum Job<F: FileId> {
+    Write(F::Write),
     /// Checks for deleted files.
     CheckFiles,
     Exit,
 }
 
 #[derive(Debug)]
-pub(crate) struct Queue<F = Slot> {
+pub(crate) struct Queue<F: FileId = Slot> {
     pending: Mutex<PendingWrites<F>>,
     changed: Condvar,
 }
 
-impl<F> Default for Queue<F> {
+impl<F: FileId> Default for Queue<F> {
     fn default() -> Self {
         Self { pending: Mutex::default(), changed: Condvar::new() }
     }
@@ -234,8 +253,8 @@ impl<F: FileId> Queue<F> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn add(&self, file: F, serial: u64, bytes: Vec<u8>) {
-        self.lock().add(file, serial, bytes);
+    pub(crate) fn add(&self, write: F::Write) {
+        self.lock().add(write);
         self.changed.notify_one();
     }
 
@@ -257,12 +276,12 @@ impl<F: FileId> Queue<F> {
         pending.in_progress = None;
         loop {
             let now = Instant::now();
-            if let Some((file, serial, bytes)) = pending.take(now) {
+            if let Some(write) = pending.take(now) {
                 // Signal progress to `Store::close`, which gives up only if the writes stall.
                 if pending.closed {
                     self.changed.notify_all();
                 }
-                return Job::Write(file, serial, bytes);
+                return Job::Write(write);
             }
             if pending.closed {
                 return Job::Exit;

@@ -1,11 +1,22 @@
 use super::queue::{OVERTAKES_MAX, RETRY_DELAY, RETRY_DELAY_MAX};
 use super::*;
-use bruit_core::{Generation, NodeId};
+use bruit_core::{Destination, Generation, NodeId};
 use std::sync::mpsc::channel;
+
+fn replacing(slot: Slot, serial: u64, bytes: &[u8]) -> SlotWrite {
+    SlotWrite::replacing(slot, serial, bytes.to_vec())
+}
+
+#[cfg(unix)]
+fn content_of(path: std::path::PathBuf, slot: Slot) -> Vec<u8> {
+    bruit_core::state_file::read(slot, std::fs::read(path).expect("the file exists"))
+        .expect("it is intact")
+        .content
+}
 
 /// Dequeues the next write, and returns its slot.
 fn next(pending: &mut PendingWrites, now: Instant) -> Option<Slot> {
-    pending.take(now).map(|(slot, ..)| slot)
+    pending.take(now).map(|write| write.slot)
 }
 
 #[test]
@@ -13,7 +24,7 @@ fn urgent_state_files_are_written_first() {
     let now = Instant::now();
     let mut pending = PendingWrites::default();
     for slot in [Slot::Map, Slot::SeenSet, Slot::Epoch, Slot::Roster, Slot::Ballot] {
-        pending.add(slot, 1, vec![]);
+        pending.add(replacing(slot, 1, &[]));
     }
     let order: Vec<Slot> = std::iter::from_fn(|| next(&mut pending, now)).collect();
     assert_eq!(order, [Slot::Ballot, Slot::Roster, Slot::Epoch, Slot::SeenSet, Slot::Map]);
@@ -26,12 +37,12 @@ fn a_constantly_changing_file_does_not_starve_other_files() {
         let others = [Slot::Epoch, Slot::SeenSet, Slot::Map, Slot::Roster, Slot::Ballot];
         for other in others.into_iter().filter(|other| *other != busy) {
             let mut pending = PendingWrites::default();
-            pending.add(busy, 0, vec![]);
-            pending.add(other, 0, vec![]);
+            pending.add(replacing(busy, 0, &[]));
+            pending.add(replacing(other, 0, &[]));
 
             let turns = (1..=OVERTAKES_MAX + 2).take_while(|serial| {
                 let dequeued = next(&mut pending, now);
-                pending.add(busy, *serial, vec![]);
+                pending.add(replacing(busy, *serial, &[]));
                 dequeued != Some(other)
             });
             let passed = turns.count() as u64;
@@ -45,10 +56,10 @@ fn an_election_ballot_is_written_before_constantly_changing_files() {
     let now = Instant::now();
     let mut pending = PendingWrites::default();
     for serial in 0..100 {
-        pending.add(Slot::SeenSet, serial, vec![]);
-        pending.add(Slot::Map, serial, vec![]);
+        pending.add(replacing(Slot::SeenSet, serial, &[]));
+        pending.add(replacing(Slot::Map, serial, &[]));
         std::assert_matches!(next(&mut pending, now), Some(Slot::SeenSet | Slot::Map));
-        pending.add(Slot::Ballot, serial, vec![]);
+        pending.add(replacing(Slot::Ballot, serial, &[]));
         assert_eq!(next(&mut pending, now), Some(Slot::Ballot), "ballot {serial}");
     }
 }
@@ -62,9 +73,9 @@ fn a_register_commit_does_not_wait_for_a_kv_write() {
     let fifo = dir.path().join("kv.new");
     assert!(std::process::Command::new("mkfifo").arg(&fifo).status().expect("it runs").success());
 
-    store.write(Slot::Kv, 1, b"value");
+    store.write(replacing(Slot::Kv, 1, b"value"));
     for serial in 1..=2 * OVERTAKES_MAX {
-        store.write(Slot::RegistersLog, serial, b"commit");
+        store.write(replacing(Slot::RegistersLog, serial, b"commit"));
         assert_eq!(results.recv_timeout(30 * RETRY_DELAY), Ok((Slot::RegistersLog, Ok(()))));
     }
     std::fs::read(&fifo).expect("readable");
@@ -76,34 +87,55 @@ fn a_backup_includes_the_write_that_was_queued_before_it() {
     let dir = tempfile::tempdir().expect("a directory");
     let (store, results) = store_in(dir.path());
     for content in [b"1", b"2", b"3", b"4"] {
-        store.write(Slot::RegistersLog, 1, content);
+        store.write(replacing(Slot::RegistersLog, 1, content));
         if content == b"3" {
             store.archive(ArchiveTag::ReplacedRegisters);
         }
         assert_eq!(results.recv(), Ok((Slot::RegistersLog, Ok(()))));
     }
 
-    let backup = std::fs::read(dir.path().join("registers-log.replaced-1.slot")).expect("kept");
-    assert_eq!(backup, bruit_core::state_file::encode(NodeId(1), Slot::RegistersLog, b"3"));
+    assert_eq!(content_of(dir.path().join("registers-log.replaced-1.slot"), Slot::RegistersLog), b"3");
 }
 
 #[cfg(unix)]
 #[test]
-fn a_deleted_file_of_the_register_log_is_rewritten() {
-    for name in ["registers-log.slot", "registers-log.wal"] {
-        let dir = tempfile::tempdir().expect("a directory");
-        let (store, results) = store_in(dir.path());
-        for content in [b"1", b"2"] {
-            store.write(Slot::RegistersLog, 1, content);
-            assert_eq!(results.recv(), Ok((Slot::RegistersLog, Ok(()))));
-        }
+fn appends_and_drafts_survive_the_deletion_of_their_files() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (store, results) = store_in(dir.path());
+    let slot = Slot::RegistersLog;
+    let path = dir.path().join(slot.file_name());
+    let append = |to, offset, bytes: &[u8]| {
+        store.write(SlotWrite::appending(slot, 1, to, offset, bytes.to_vec()));
+        results.iter().map_while(|(_, result)| result.err()).collect::<Vec<_>>()
+    };
+    append(Destination::CompleteDraft, 0, b"1");
+    append(Destination::Slot, 1, b"2");
+    append(Destination::Draft, 0, b"a");
 
-        std::fs::remove_file(dir.path().join(name)).expect("removed");
-        store.queues.of(Lane::Registers).request_file_check();
-        assert!(results.recv().expect("a report").1.is_err_and(|error| error.contains(name)));
-        let file = std::fs::read(dir.path().join("registers-log.slot")).expect("rewritten");
-        assert_eq!(file, bruit_core::state_file::encode(NodeId(1), Slot::RegistersLog, b"2"));
+    for file in [path.clone(), dir.path().join("registers-log.slot.draft")] {
+        std::fs::remove_file(file).expect("removed");
     }
+    std::assert_matches!(&append(Destination::Slot, 2, b"3")[..], [error] if error.contains("lost registers-log.slot"));
+    assert_eq!(content_of(path.clone(), slot), b"123");
+
+    assert!(append(Destination::CompleteDraft, 1, b"b").is_empty());
+    assert_eq!(content_of(path, slot), b"ab");
+}
+
+#[cfg(unix)]
+#[test]
+fn an_append_leaves_the_archive_of_its_slot_unchanged() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (store, results) = store_in(dir.path());
+    store.write(replacing(Slot::Kv, 1, b"old"));
+    assert_eq!(results.recv(), Ok((Slot::Kv, Ok(()))));
+
+    store.archive(ArchiveTag::Generation(Generation(1)));
+    store.write(SlotWrite::appending(Slot::Kv, 2, Destination::Slot, 3, b"er".to_vec()));
+    assert_eq!(results.recv(), Ok((Slot::Kv, Ok(()))));
+    let contents =
+        ["kv.life-0000000000000001.slot", "kv.slot"].map(|name| content_of(dir.path().join(name), Slot::Kv));
+    assert_eq!(contents, [&b"old"[..], b"older"]);
 }
 
 #[cfg(unix)]
@@ -114,7 +146,7 @@ fn a_register_commit_is_confirmed_only_after_its_retry_succeeds() {
     let obstacle = dir.path().join("registers-log.new");
     std::fs::create_dir(&obstacle).expect("created");
 
-    store.write(Slot::RegistersLog, 1, b"commit");
+    store.write(replacing(Slot::RegistersLog, 1, b"commit"));
     std::assert_matches!(results.recv(), Ok((Slot::RegistersLog, Err(_))));
     std::fs::remove_dir(&obstacle).expect("removed");
     assert_eq!(results.recv(), Ok((Slot::RegistersLog, Ok(()))));
@@ -128,7 +160,7 @@ fn register_files_survive_a_new_generation_and_are_backed_up_when_replaced() {
     let (store, results) = store_in(dir.path());
     let write = |slots: &[Slot], content: &[u8]| {
         for slot in slots {
-            store.write(*slot, 1, content);
+            store.write(replacing(*slot, 1, content));
             assert_eq!(results.recv(), Ok((*slot, Ok(()))));
         }
     };
@@ -140,8 +172,10 @@ fn register_files_survive_a_new_generation_and_are_backed_up_when_replaced() {
     write(&REGISTER_SLOTS, b"new");
 
     for slot in REGISTER_SLOTS {
-        let backup = std::fs::read(dir.path().join(slot.file_name()).with_extension("replaced-1.slot"));
-        assert_eq!(backup.expect("kept"), bruit_core::state_file::encode(NodeId(1), slot, b"old"));
+        assert_eq!(
+            content_of(dir.path().join(slot.file_name()).with_extension("replaced-1.slot"), slot),
+            b"old"
+        );
     }
 }
 
@@ -149,16 +183,16 @@ fn register_files_survive_a_new_generation_and_are_backed_up_when_replaced() {
 fn a_failed_write_is_not_retried_before_its_retry_delay() {
     let now = Instant::now();
     let mut pending = PendingWrites::default();
-    pending.add(Slot::Ballot, 1, vec![]);
+    pending.add(replacing(Slot::Ballot, 1, &[]));
     assert_eq!(next(&mut pending, now), Some(Slot::Ballot));
 
-    pending.requeue(Slot::Ballot, 1, vec![], now);
+    pending.requeue(replacing(Slot::Ballot, 1, &[]), now);
     assert_eq!(next(&mut pending, now), None, "the slot is backing off");
 
-    pending.add(Slot::Ballot, 2, vec![]);
+    pending.add(replacing(Slot::Ballot, 2, &[]));
     assert_eq!(next(&mut pending, now), None, "the backoff also applies to a newer write");
 
-    pending.add(Slot::Map, 1, vec![]);
+    pending.add(replacing(Slot::Map, 1, &[]));
     let later = now + RETRY_DELAY;
     assert_eq!(next(&mut pending, later), Some(Slot::Ballot), "the backoff has expired");
     assert_eq!(next(&mut pending, later), Some(Slot::Map));
@@ -168,19 +202,19 @@ fn a_failed_write_is_not_retried_before_its_retry_delay() {
 fn failed_member_map_writes_are_retried_with_backoff() {
     let start = Instant::now();
     let mut pending = PendingWrites::default();
-    pending.add(Slot::Map, 1, vec![0; 100]);
+    pending.add(replacing(Slot::Map, 1, &[0; 100]));
 
     let mut now = start;
     let mut tries = 0;
     while now < start + 10 * RETRY_DELAY_MAX {
-        let (slot, serial, bytes) = pending.take(now).expect("the backoff has expired");
-        pending.requeue(slot, serial, bytes, now);
+        let write = pending.take(now).expect("the backoff has expired");
+        pending.requeue(write, now);
         now = pending.next_retry().expect("a retry is scheduled");
         tries += 1;
     }
     assert!((10..20).contains(&tries), "{tries} tries in ten minutes");
 
-    pending.add(Slot::Map, 2, vec![0; 100]);
+    pending.add(replacing(Slot::Map, 2, &[0; 100]));
     let failed_at = now - RETRY_DELAY_MAX;
     assert_eq!(
         next(&mut pending, failed_at + RETRY_DELAY),
@@ -188,7 +222,7 @@ fn failed_member_map_writes_are_retried_with_backoff() {
         "a newer write of the same size keeps the backoff"
     );
 
-    pending.add(Slot::Map, 3, vec![0; 99]);
+    pending.add(replacing(Slot::Map, 3, &[0; 99]));
     assert_eq!(next(&mut pending, failed_at + RETRY_DELAY), Some(Slot::Map));
 }
 
@@ -196,12 +230,12 @@ fn failed_member_map_writes_are_retried_with_backoff() {
 fn a_failed_write_is_retried_once_at_shutdown() {
     let now = Instant::now();
     let mut pending = PendingWrites::default();
-    pending.requeue(Slot::Map, 1, vec![], now);
+    pending.requeue(replacing(Slot::Map, 1, &[]), now);
     assert_eq!(next(&mut pending, now), None);
 
     pending.closed = true;
     assert_eq!(next(&mut pending, now), Some(Slot::Map), "closing cancels the backoff");
-    pending.requeue(Slot::Map, 1, vec![], now);
+    pending.requeue(replacing(Slot::Map, 1, &[]), now);
     assert_eq!(next(&mut pending, now), None, "that was the last try");
 }
 
@@ -211,7 +245,7 @@ fn a_write_that_failed_at_startup_is_retried_silently() {
     let mut state = StateDir::open(dir.path(), NodeId(1)).expect("opens");
     state.write_later(Slot::Epoch, b"epoch");
     let store = Store::start(state, |slot, _, _| assert_eq!(slot, Slot::Ballot)).expect("a thread");
-    store.write(Slot::Ballot, 1, b"ballot");
+    store.write(replacing(Slot::Ballot, 1, b"ballot"));
 
     let path = dir.path().join("epoch.slot");
     let end = Instant::now() + 30 * RETRY_DELAY;
@@ -232,10 +266,10 @@ fn a_failing_member_map_write_does_not_block_ballot_writes() {
     };
     let store = Store::start(state, on_result).expect("a thread");
 
-    store.write(Slot::Map, 1, b"map");
+    store.write(replacing(Slot::Map, 1, b"map"));
     assert_eq!(results.recv(), Ok((Slot::Map, false)), "the failed write is reported");
-    store.write(Slot::Map, 2, b"map");
-    store.write(Slot::Ballot, 1, b"ballot");
+    store.write(replacing(Slot::Map, 2, b"map"));
+    store.write(replacing(Slot::Ballot, 1, b"ballot"));
     assert_eq!(results.recv_timeout(30 * RETRY_DELAY), Ok((Slot::Ballot, true)));
 }
 
@@ -244,8 +278,8 @@ fn dropping_the_store_flushes_the_latest_write() {
     let dir = tempfile::tempdir().expect("a directory");
     let state = StateDir::open(dir.path(), NodeId(1)).expect("opens");
     let store = Store::start(state, |_, _, written| written.expect("written")).expect("a thread");
-    for serial in 1..=100 {
-        store.write(Slot::Ballot, serial, &serial.to_le_bytes());
+    for serial in 1..=100_u64 {
+        store.write(replacing(Slot::Ballot, serial, &serial.to_le_bytes()));
     }
     drop(store);
 
@@ -266,15 +300,15 @@ fn failed_write_is_retried() {
     };
     let store = Store::start(state, on_result).expect("a thread");
 
-    store.write(Slot::SeenSet, 1, b"one");
+    store.write(replacing(Slot::SeenSet, 1, b"one"));
     assert_eq!(results.recv(), Ok((1, false)));
 
-    store.write(Slot::SeenSet, 2, b"two");
+    store.write(replacing(Slot::SeenSet, 2, b"two"));
     std::fs::remove_dir(&obstacle).expect("removed");
     assert_eq!(results.recv(), Ok((2, true)), "the newer content is written, the older one dropped");
 
     std::fs::create_dir(&obstacle).expect("created");
-    store.write(Slot::SeenSet, 3, b"three");
+    store.write(replacing(Slot::SeenSet, 3, b"three"));
     assert_eq!(results.recv(), Ok((3, false)));
     drop(store);
     assert!(results.recv().is_err(), "the drop does not wait for the disk");
@@ -305,11 +339,11 @@ fn deleted_files_are_rewritten() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("state");
     let (store, results) = store_in(&path);
-    store.write(Slot::Ballot, 1, b"ballot");
+    store.write(replacing(Slot::Ballot, 1, b"ballot"));
     assert_eq!(results.recv(), Ok((Slot::Ballot, Ok(()))));
 
     std::fs::remove_dir_all(&path).expect("removed");
-    store.write(Slot::Roster, 1, b"roster");
+    store.write(replacing(Slot::Roster, 1, b"roster"));
     let (_, result) = results.recv().expect("a report");
     let error = result.expect_err("files were lost");
     assert!(error.contains("lost life.slot, epoch.slot, ballot.slot while"), "{error}");
@@ -338,7 +372,7 @@ fn directory_taken_over_by_another_process_is_not_written() {
 
     std::fs::remove_dir_all(&path).expect("removed");
     let other = StateDir::open(&path, NodeId(1)).expect("the lock is free");
-    store.write(Slot::Ballot, 1, b"ballot");
+    store.write(replacing(Slot::Ballot, 1, b"ballot"));
     let (_, result) = results.recv().expect("a report");
     assert!(result.expect_err("refused").contains("in use by another process"));
     assert_eq!(other.restore().expect("readable"), vec![]);
@@ -366,11 +400,11 @@ fn the_previous_generations_files_are_archived_before_being_overwritten() {
 
     let generation = Generation(0xABCD << 16);
     store.archive(ArchiveTag::Generation(generation));
-    store.write(Slot::Roster, 1, b"new");
+    store.write(replacing(Slot::Roster, 1, b"new"));
     assert_eq!(written.recv(), Ok((Slot::Roster, 1, true)));
 
     store.archive(ArchiveTag::Generation(generation));
-    store.write(Slot::Roster, 2, b"newer");
+    store.write(replacing(Slot::Roster, 2, b"newer"));
     assert_eq!(written.recv(), Ok((Slot::Roster, 2, true)));
     drop(store);
 
@@ -392,10 +426,10 @@ fn a_slot_is_not_overwritten_while_its_archive_fails() {
     let obstacle = dir.path().join(Slot::Map.file_name());
     std::fs::create_dir(&obstacle).expect("created");
     store.archive(ArchiveTag::Generation(Generation(1 << 16)));
-    store.write(Slot::Roster, 1, b"new");
+    store.write(replacing(Slot::Roster, 1, b"new"));
     assert_eq!(written.recv(), Ok((Slot::Roster, 1, false)));
 
-    store.write(Slot::Ballot, 1, b"promise");
+    store.write(replacing(Slot::Ballot, 1, b"promise"));
     assert_eq!(written.recv(), Ok((Slot::Ballot, 1, true)), "other slots do not wait");
 
     std::fs::remove_dir(&obstacle).expect("removed");
@@ -409,7 +443,7 @@ fn a_hung_write_keeps_the_state_directory_locked() {
     let (_release, hung) = channel::<()>();
     let mut store =
         Store::start(open().expect("the lock is free"), move |_, _, _| _ = hung.recv()).expect("a thread");
-    store.write(Slot::Kv, 1, b"value");
+    store.write(replacing(Slot::Kv, 1, b"value"));
 
     assert!(!store.close(Duration::from_millis(50)));
     std::assert_matches!(open(), Err(StateError::Locked(_)));

@@ -100,7 +100,19 @@ macro_rules! register_methods {
             &self,
             prefix: impl Into<String>,
         ) -> Result<std::collections::BTreeMap<String, Register>, RegisterError> {
-            self.rows(RegisterRequest::list(prefix))$(.$await)?
+            Ok(self.snapshot(prefix)$(.$await)??.to_map())
+        }
+
+        /// Reads like [`list`](Self::list), without a copy of each register. That suits a large prefix.
+        ///
+        /// # Errors
+        ///
+        /// Fails for the same reasons as [`request`](Self::request).
+        pub $($async)? fn snapshot(
+            &self,
+            prefix: impl Into<String>,
+        ) -> Result<bruit_core::registers::RegisterSnapshot, RegisterError> {
+            self.shared_rows(RegisterRequest::snapshot(prefix))$(.$await)?
         }
 
         /// Reads like [`list`](Self::list), but only the `count` registers with the lowest keys.
@@ -163,7 +175,18 @@ macro_rules! register_methods {
             &self,
             prefix: impl Into<String>,
         ) -> Result<std::collections::BTreeMap<String, Register>, RegisterError> {
-            self.rows(RegisterRequest::inspect(prefix))$(.$await)?
+            let request = RegisterRequest::snapshot(prefix).expect(RegisterRequest::inspect("").expect);
+            Ok(self.shared_rows(request)$(.$await)??.to_map())
+        }
+
+        $($async)? fn shared_rows(
+            &self,
+            request: RegisterRequest,
+        ) -> Result<bruit_core::registers::RegisterSnapshot, RegisterError> {
+            let RegisterResponse::Snapshot(rows) = self.request(request)$(.$await)?? else {
+                return Err(RegisterErrorKind::Unknown.into());
+            };
+            Ok(rows)
         }
 
         $($async)? fn rows(

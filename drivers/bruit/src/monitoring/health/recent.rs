@@ -26,6 +26,7 @@ pub fn warning_id(notice: &DriverNotice) -> Option<WarningId> {
             | Trouble::Damaged { .. }
             | Trouble::DiskHung { .. }
             | Trouble::RegistersMayBeStale { .. }
+            | Trouble::ChangesMayBeLost { .. }
             | Trouble::Archived { .. } => WarningId::StateFile,
             Trouble::Journal { .. } => WarningId::Journal,
             Trouble::KeyFile { .. } => WarningId::KeyFileUnusable,

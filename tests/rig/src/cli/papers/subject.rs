@@ -79,6 +79,7 @@ impl Subject {
                 Action::Notify(_)
                 | Action::Answer(_)
                 | Action::Store { .. }
+                | Action::Append { .. }
                 | Action::SendFromNewPort { .. }
                 | Action::Archive { .. }
                 | Action::ChangeKeys(_)

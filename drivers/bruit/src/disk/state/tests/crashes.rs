@@ -8,12 +8,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bruit_core::sorted::SortedMap;
-use bruit_core::{Generation, Generations, NodeId, Slot, state_file};
+use bruit_core::{Destination, Generation, Generations, MemorySlots, NodeId, Slot, SlotWrite, state_file};
 
 use super::fake_disk::{FakeDisk, Files, Rng, SECTOR_BYTES};
 use crate::base::trouble::Trouble;
-use crate::disk::state::archive_names::{REGISTER_FILES, WAL_FILE};
-use crate::disk::state::{REGISTER_SLOTS, RegisterWriter, Restored, SpaceBudget, StateDir, StateError};
+use crate::disk::state::archive_names::REGISTER_FILES;
+use crate::disk::state::{
+    REGISTER_SLOTS, RegisterWriter, Restored, SpaceBudget, StateDir, StateError, WrittenFiles,
+};
 
 const OWNER: NodeId = NodeId(1);
 const CLUSTER: &str = "home";
@@ -21,7 +23,6 @@ const CLUSTER: &str = "home";
 /// The layout of the log slot's header.
 const DISK_ID: [u8; 8] = *b"disk id.";
 const ROLLED_BACK_AT: usize = 8;
-const PROMISE_AT: usize = 9;
 const INDEX_AT: usize = 57;
 const ENTRIES_AT: usize = 65;
 
@@ -41,18 +42,21 @@ fn owner_record(generation: u8) -> Vec<u8> {
     .bytes()
 }
 
-type Process = (StateDir, RegisterWriter);
+type Process = (StateDir, RegisterWriter, WrittenFiles);
 
 /// Uses a directory as a driver does. Its methods return `None` once the host has crashed.
 #[derive(Default)]
 struct Workload {
     disk: FakeDisk,
     /// The acknowledged content of each slot.
-    acknowledged: SortedMap<Slot, Vec<u8>>,
-    in_flight: Option<(Slot, Vec<u8>)>,
-    /// The archived files that must exist.
-    archived: Files,
+    acknowledged: MemorySlots,
+    /// The same after the write in flight.
+    in_flight: MemorySlots,
+    /// The archived files that must exist, with their contents.
+    archived: Vec<(String, Slot, Vec<u8>)>,
     log: Vec<u8>,
+    /// Whether this process has replaced the log.
+    has_log: bool,
 }
 
 impl Workload {
@@ -82,13 +86,14 @@ impl Workload {
         self.archived.extend(replaced);
         self.commit(&mut process, 2)?;
 
-        // A stopping member does not retry its checkpoint.
-        let _ = process.1.checkpoint(&process.0);
+        process.2.seal(&process.0);
         drop(process);
         let mut process = self.start(path, CLUSTER)?;
         self.write_other_slots(&mut process, 1)?;
+        process.2.stop_appending(&[Slot::Kv, Slot::Map]);
         self.retry(|| process.0.archive_slots(bruit_core::ArchiveTag::Generation(Generation(1))))?;
         self.archived.extend([self.archived_file(Slot::Kv, "life-0000000000000001")]);
+        self.append(&mut process, Slot::Kv, Destination::Slot, 200, &[9; 100])?;
         self.write_other_slots(&mut process, 2)?;
         self.commit(&mut process, 3)?;
 
@@ -112,57 +117,90 @@ impl Workload {
         panic!("the error has outlasted its cause: {:?}", attempt().err());
     }
 
-    fn start(&self, path: &Path, cluster: &str) -> Option<Process> {
+    fn start(&mut self, path: &Path, cluster: &str) -> Option<Process> {
         let (mut dir, _) = self.retry(|| start(&self.disk, path, cluster))?;
+        let files = WrittenFiles::open(&dir, Slot::ALL.iter().copied());
         let writer = RegisterWriter::new(&mut dir);
-        Some((dir, writer))
+        self.has_log = false;
+        Some((dir, writer, files))
     }
 
-    fn write(&mut self, (dir, writer): &mut Process, slot: Slot, content: Vec<u8>) -> Option<()> {
-        self.in_flight = Some((slot, content.clone()));
-        let is_register = REGISTER_SLOTS.contains(&slot);
-        self.retry(
-            || if is_register { writer.write(dir, slot, &content) } else { dir.write(slot, &content) },
-        )?;
-        self.acknowledged.extend(self.in_flight.take());
+    fn perform(&mut self, (dir, writer, files): &mut Process, write: &SlotWrite) -> Option<()> {
+        self.in_flight.write(write.clone());
+        let is_register = REGISTER_SLOTS.contains(&write.slot);
+        self.retry(|| if is_register { writer.write(dir, files, write) } else { files.write(dir, write) })?;
+        self.acknowledged.clone_from(&self.in_flight);
         Some(())
+    }
+
+    fn write(&mut self, process: &mut Process, slot: Slot, content: Vec<u8>) -> Option<()> {
+        self.perform(process, &SlotWrite::replacing(slot, 1, content))
+    }
+
+    fn append(
+        &mut self,
+        process: &mut Process,
+        slot: Slot,
+        to: Destination,
+        offset: usize,
+        bytes: &[u8],
+    ) -> Option<()> {
+        self.perform(process, &SlotWrite::appending(slot, 1, to, offset, bytes.to_vec()))
     }
 
     fn write_other_slots(&mut self, process: &mut Process, version: u8) -> Option<()> {
         for &slot in Slot::ALL.iter().filter(|slot| !REGISTER_SLOTS.contains(slot)) {
             let content = if slot == Slot::Generations { owner_record(version) } else { vec![version; 100] };
             self.write(process, slot, content)?;
+            if slot.is_log() {
+                self.append(process, slot, Destination::Slot, 100, &[!version; 100])?;
+            }
         }
         Some(())
     }
 
     fn commit(&mut self, process: &mut Process, count: usize) -> Option<()> {
         for _ in 0..count {
-            self.log[PROMISE_AT] += 1;
-            // A user's value may look like a record.
-            self.log.extend(state_file::encode(OWNER, Slot::RegistersLog, &[self.log[PROMISE_AT]]));
-            self.write(process, Slot::RegistersLog, self.log.clone())?;
+            // A user's value may look like a record. The bytes before it keep it from passing for an entry.
+            let (_, record) =
+                state_file::LogFile::create(OWNER, Slot::RegistersLog, 0, &self.log[..ENTRIES_AT]);
+            let value = [&[0xee; 80][..], &record].concat();
+            let offset = self.log.len();
+            self.log.extend(&value);
+
+            if std::mem::replace(&mut self.has_log, true) {
+                self.append(process, Slot::RegistersLog, Destination::Slot, offset, &value)?;
+            } else {
+                self.write(process, Slot::RegistersLog, self.log.clone())?;
+            }
         }
         Some(())
     }
 
+    /// Replaces both slots through drafts, with a commit between two parts.
     fn snapshot(&mut self, process: &mut Process) -> Option<()> {
-        self.write(process, Slot::Registers, self.log.clone())?;
+        let snapshot = self.log.clone();
+        let (first, rest) = snapshot.split_at(snapshot.len() / 2);
+        self.append(process, Slot::Registers, Destination::Draft, 0, first)?;
+        self.commit(process, 1)?;
+        self.append(process, Slot::Registers, Destination::CompleteDraft, first.len(), rest)?;
+
         self.log.truncate(ENTRIES_AT);
         self.log[INDEX_AT] += 2;
-        Some(())
+        let log = self.log.clone();
+        self.append(process, Slot::RegistersLog, Destination::Draft, 0, &log[..10])?;
+        self.append(process, Slot::RegistersLog, Destination::CompleteDraft, 10, &log[10..])
     }
 
-    fn archived_file(&self, slot: Slot, tag: &str) -> (String, Vec<u8>) {
-        let name = slot.file_name().replace('.', &format!(".{tag}."));
-        (name, state_file::encode(OWNER, slot, &self.acknowledged[&slot]))
+    fn archived_file(&self, slot: Slot, tag: &str) -> (String, Slot, Vec<u8>) {
+        (slot.file_name().replace('.', &format!(".{tag}.")), slot, self.acknowledged.slots[&slot].clone())
     }
 
     /// Returns whether a slot has its acknowledged content, or that of the write in flight.
     fn allows(&self, slot: Slot, content: Option<&Vec<u8>>) -> bool {
         let first_owner = (slot == Slot::Generations).then(|| owner_record(0));
-        content == self.acknowledged.get(&slot).or(first_owner.as_ref())
-            || self.in_flight.as_ref().is_some_and(|write| write.0 == slot && Some(&write.1) == content)
+        content == self.acknowledged.slots.get(&slot).or(first_owner.as_ref())
+            || content.is_some() && content == self.in_flight.slots.get(&slot)
     }
 }
 
@@ -178,7 +216,7 @@ enum Damage {
 impl Damage {
     /// Lists each damage of each state file.
     fn all(files: &Files) -> Vec<(&'static str, Self)> {
-        let names = Slot::ALL.iter().map(|slot| slot.file_name()).chain([WAL_FILE]);
+        let names = Slot::ALL.iter().map(|slot| slot.file_name());
         let kinds = [Self::FlipBit, Self::ZeroSector, Self::ZeroEnd, Self::Truncate, Self::Delete];
         names
             .filter(|name| files.contains_key(*name))
@@ -214,7 +252,7 @@ impl Reboot<'_> {
     fn check(&self, path: &Path, rng: &mut Rng) {
         let disk = FakeDisk::with(self.files.clone());
         let (_, restored) = start(&disk, path, CLUSTER).expect(&self.label);
-        let has_lost = self.check_slots(&restored);
+        let has_lost = self.check_slots(&restored, true);
         assert!(!has_lost || !restored.damaged.is_empty(), "silent loss: {}", self.label);
         let operations = disk.state().operations;
 
@@ -223,7 +261,7 @@ impl Reboot<'_> {
             let disk = FakeDisk::with(self.files.clone());
             disk.state().is_read_only = true;
             let (_, unrepaired) = start(&disk, path, CLUSTER).expect(&self.label);
-            self.check_slots(&unrepaired);
+            self.check_slots(&unrepaired, true);
             assert_eq!(unrepaired.damaged.len(), restored.damaged.len(), "{}", self.label);
         }
 
@@ -233,12 +271,12 @@ impl Reboot<'_> {
         drop(start(&disk, path, CLUSTER));
         let disk = FakeDisk::with(disk.state().after_power_loss(rng));
         let (_, restored) = start(&disk, path, CLUSTER).expect(&self.label);
-        self.check_slots(&restored);
+        self.check_slots(&restored, false);
         self.check_kept_files(&disk.state().after_power_loss(rng), has_lost);
     }
 
     /// Checks that only the damaged slot differs, and visibly. Returns whether that must be reported.
-    fn check_slots(&self, restored: &Restored) -> bool {
+    fn check_slots(&self, restored: &Restored, is_first_start: bool) -> bool {
         let label = &self.label;
         let needs_operator = restored.damaged.iter().any(|it| matches!(it, Trouble::Damaged { .. }));
         assert!(self.damage.is_some() || !needs_operator, "a crash counts as damage: {label}");
@@ -252,10 +290,15 @@ impl Reboot<'_> {
         for &slot in Slot::ALL.iter().filter(|slot| !self.workload.allows(**slot, slots.get(slot))) {
             let (file, damage) = self.damage.unwrap_or_else(|| panic!("{slot:?} is lost: {label}"));
             let is_log = slot == Slot::RegistersLog;
-            assert!(file == slot.file_name() || (is_log && file == WAL_FILE), "{slot:?} is lost: {label}");
+            assert!(file == slot.file_name(), "{slot:?} is lost: {label}");
 
             let is_reset = slots.get(&slot).is_none_or(|content| *content == owner_record(0));
-            assert!(is_reset || (is_log && is_marked), "an old {slot:?} passes for intact: {label}");
+            let is_shortened =
+                restored.damaged.iter().any(|it| matches!(it, Trouble::ChangesMayBeLost { .. }));
+            assert!(
+                is_reset || if is_log { is_marked } else { is_shortened || !is_first_start },
+                "an old {slot:?} passes for intact: {label}"
+            );
             has_lost |= damage != Damage::Delete || self.has_dependent_file(slot);
         }
         has_lost
@@ -264,18 +307,20 @@ impl Reboot<'_> {
     /// Returns whether another file shows that this slot has existed. No checksum reveals other deletions.
     fn has_dependent_file(&self, slot: Slot) -> bool {
         if slot == Slot::Registers {
-            return self.workload.acknowledged[&Slot::RegistersLog][INDEX_AT] > 0;
+            return self.workload.acknowledged.slots[&Slot::RegistersLog][INDEX_AT] > 0;
         }
         slot == Slot::RegistersLog && REGISTER_FILES.iter().any(|name| self.files.contains_key(*name))
     }
 
     fn check_kept_files(&self, files: &Files, has_lost: bool) {
-        for (name, bytes) in &self.workload.archived {
-            assert_eq!(files.get(name), Some(bytes), "{name}: {}", self.label);
+        for (name, slot, content) in &self.workload.archived {
+            let file = files.get(name).and_then(|file| state_file::read(*slot, file.clone()).ok());
+            assert_eq!(file.as_ref().map(|file| &file.content), Some(content), "{name}: {}", self.label);
         }
 
-        if has_lost && self.damage.is_some_and(|(file, _)| REGISTER_FILES.contains(&file)) {
-            for (name, bytes) in REGISTER_FILES.iter().filter_map(|name| self.files.get_key_value(*name)) {
+        if let Some((file, _)) = self.damage.filter(|_| has_lost) {
+            let names = if REGISTER_FILES.contains(&file) { &REGISTER_FILES[..] } else { &[file] };
+            for (name, bytes) in names.iter().filter_map(|name| self.files.get_key_value(*name)) {
                 let is_kept = files.iter().any(|(name, kept)| name.contains(".damaged.") && kept == bytes);
                 assert!(is_kept, "{name} is not kept: {}", self.label);
             }
@@ -329,21 +374,6 @@ fn a_crash_with_errors_and_any_single_damage_loses_nothing_silently() {
 }
 
 #[test]
-fn a_snapshot_that_does_not_fit_takes_the_space_of_the_wal() {
-    let temp = tempfile::tempdir().expect("a directory for the lock");
-    let mut workload = Workload { log: vec![0; ENTRIES_AT], ..Workload::default() };
-    let mut process = workload.start(temp.path(), CLUSTER).expect("it starts");
-    workload.commit(&mut process, 2);
-    let (dir, mut writer) = process;
-    assert!(dir.fs.exists(Path::new(WAL_FILE)));
-
-    let next = workload.disk.state().operations;
-    workload.disk.state().failure = Some((next..next + 1, ErrorKind::StorageFull));
-    writer.write(&dir, Slot::Registers, b"snapshot").expect("the second attempt fits");
-    assert!(!dir.fs.exists(Path::new(WAL_FILE)));
-}
-
-#[test]
 fn a_failed_write_leaves_only_the_old_file() {
     let temp = tempfile::tempdir().expect("a directory for the lock");
     let disk = FakeDisk::default();
@@ -354,6 +384,50 @@ fn a_failed_write_leaves_only_the_old_file() {
     assert!(dir.write(Slot::Generations, b"new").is_err_and(|error| error.is_full_disk()));
     assert!(!dir.fs.exists(Path::new("life.new")));
     assert_eq!(dir.restore().expect("readable"), restored.slots);
+}
+
+#[test]
+fn a_file_that_another_process_has_replaced_is_not_changed_in_place() {
+    for appends in [false, true] {
+        let temp = tempfile::tempdir().expect("a directory for the lock");
+        let mut workload = Workload::default();
+        let mut process = workload.start(temp.path(), CLUSTER).expect("it starts");
+        workload.write(&mut process, Slot::Kv, b"own".to_vec());
+
+        let replacement = SlotWrite::replacing(Slot::Kv, 1, b"other".to_vec());
+        WrittenFiles::default().write(&process.0, &replacement).expect("written");
+        if appends {
+            workload.append(&mut process, Slot::Kv, Destination::Slot, 3, b" change");
+        }
+        process.2.seal(&process.0);
+
+        let expected = if appends { &b"own change"[..] } else { b"other" };
+        assert_eq!(process.0.restore_slot(Slot::Kv).expect("readable").as_deref(), Some(expected));
+    }
+}
+
+#[test]
+fn a_stop_after_a_failed_completion_of_a_draft_leaves_a_readable_file() {
+    for step in 0..12 {
+        let temp = tempfile::tempdir().expect("a directory for the lock");
+        let mut workload = Workload::default();
+        let mut process = workload.start(temp.path(), CLUSTER).expect("it starts");
+        workload.write(&mut process, Slot::RegistersLog, b"old".to_vec());
+        workload.append(&mut process, Slot::RegistersLog, Destination::Draft, 0, b"ne");
+
+        let failing = workload.disk.state().operations + step;
+        workload.disk.state().failure = Some((failing..failing + 1, ErrorKind::Other));
+        let (dir, _, files) = &mut process;
+        let _ = files.write(
+            dir,
+            &SlotWrite::appending(Slot::RegistersLog, 1, Destination::CompleteDraft, 2, b"w".to_vec()),
+        );
+        workload.disk.state().failure = None;
+        files.seal(dir);
+
+        let content = dir.restore_slot(Slot::RegistersLog).expect("readable");
+        std::assert_matches!(content.as_deref(), Some(b"old" | b"new"), "step {step}");
+    }
 }
 
 /// Writes a snapshot and then the first log, like a voter that is added during a term.
@@ -399,7 +473,8 @@ fn a_deleted_log_is_reported_even_after_a_further_snapshot() {
         let (mut dir, restored) = start(&disk, temp.path(), CLUSTER).expect("it starts");
         std::assert_matches!(restored.damaged[..], [Trouble::Damaged { .. }], "{restored:?}");
         assert!(restored.slots.iter().all(|(slot, _)| *slot != Slot::RegistersLog));
-        RegisterWriter::new(&mut dir).write(&dir, Slot::Registers, b"snapshot").expect("written");
+        let write = SlotWrite::replacing(Slot::Registers, 1, b"snapshot".to_vec());
+        RegisterWriter::new(&mut dir).write(&dir, &mut WrittenFiles::default(), &write).expect("written");
     }
 }
 
@@ -421,7 +496,8 @@ fn earlier_archives_are_kept_and_add_no_work_to_a_backup() {
         let before = accesses();
         for snapshot in [b"one", b"two"] {
             writer.back_up_before_next_write();
-            writer.write(&dir, Slot::Registers, snapshot).expect("written");
+            let write = SlotWrite::replacing(Slot::Registers, 1, snapshot.to_vec());
+            writer.write(&dir, &mut WrittenFiles::default(), &write).expect("written");
         }
         let cost = accesses() - before;
 

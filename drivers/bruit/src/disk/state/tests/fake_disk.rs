@@ -250,6 +250,10 @@ impl OpenFile for FakeFile {
         result
     }
 
+    fn read_start(&mut self, bytes: &mut [u8]) -> io::Result<()> {
+        io::Read::read_exact(&mut &self.disk.state().inodes[self.inode].cached[..], bytes)
+    }
+
     fn sync(&mut self) -> io::Result<()> {
         let mut state = self.disk.state();
         let result = state.begin_operation();

@@ -31,7 +31,7 @@ fn hung_stop_note_neither_blocks_the_stop_nor_counts_as_a_failed_slot() {
     let mut store = Store::start(start(&disk, dir.path()), |_, _, _| {}).expect("threads");
     let (_thaw, frozen) = channel();
     disk.state().note_hangs_until = Some(frozen);
-    store.write(Slot::Locks, 1, b"votes");
+    store.write(bruit_core::SlotWrite::replacing(Slot::Locks, 1, b"votes".to_vec()));
 
     let unwritten = store.unwritten.clone();
     let (done, result) = channel();

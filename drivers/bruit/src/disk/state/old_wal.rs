@@ -1,28 +1,18 @@
-//! The format of `registers-log.wal`, the write-ahead log (WAL) of the registers' log slot.
+//! Reads `registers-log.wal`, the write-ahead log (WAL) that a release before 0.3 leaves after a crash.
 //!
 //! ```text
 //! file:    "bruitwal"  salt u64  file size u64  record …  filler …                      (little-endian)
 //! record:  a state file that contains:  salt u64  offset in the WAL u64  kind u8  data …
 //! ```
-//!
-//! The file is created at its final size, so a commit flushes no metadata, and a truncation is visible. The
-//! filler is not zero, so a zeroed block does not pass for the end. The random salt keeps a user's value, or
-//! a block of an earlier WAL, from passing for a record.
-
-use std::hash::{BuildHasher, RandomState};
 
 use bruit_core::{NodeId, Slot, state_file};
 
 use crate::disk::migrations::PlainWal;
 
-use super::CRC;
-
 const SLOT: Slot = Slot::RegistersLog;
 const MAGIC: &[u8; 8] = b"bruitwal";
 const HEADER_BYTES: usize = 24;
 const FILLER: u8 = 0xA5;
-/// The minimum space for further records in a new WAL. Tests use little, so that they fill it.
-const FILLER_BYTES_MIN: usize = if cfg!(test) { 1024 } else { 256 * 1024 };
 /// The size of the log slot's header, which each commit changes. The rest only grows until the next snapshot.
 const LOG_HEADER_BYTES: usize = 65;
 
@@ -32,73 +22,9 @@ const WHOLE: u8 = 0;
 const INCREMENT: u8 = 1;
 
 /// The layout of a [`state_file`].
-const FORMAT_AT: usize = 8;
-const OWNER_AT: usize = 12;
 const LENGTH_AT: usize = 20;
-pub(super) const CONTENT_AT: usize = 24;
+const CONTENT_AT: usize = 24;
 const CRC_BYTES: usize = 4;
-
-/// Returns the file that stands in for the slot while a WAL has its content, and so reveals a missing WAL.
-///
-/// It is a state file of format 2.
-pub(super) fn marker(owner: NodeId) -> Vec<u8> {
-    let mut file = state_file::encode(owner, SLOT, MAGIC);
-    file[FORMAT_AT] = 2;
-    file.truncate(file.len() - CRC_BYTES);
-    file.extend(CRC.checksum(&file).to_le_bytes());
-    file
-}
-
-pub(super) fn is_marker(file: &[u8]) -> bool {
-    u64_at(file, OWNER_AT).is_some_and(|owner| file == marker(NodeId(owner)))
-}
-
-/// The write position in a WAL.
-#[derive(Debug)]
-pub(super) struct Cursor {
-    owner: NodeId,
-    salt: u64,
-    offset: usize,
-    file_size: usize,
-}
-
-impl Cursor {
-    /// Encodes a new WAL that starts with `content`.
-    pub(super) fn create(owner: NodeId, content: &[u8]) -> (Self, Vec<u8>) {
-        let salt = RandomState::new().hash_one(owner.0);
-        let mut cursor = Self { owner, salt, offset: HEADER_BYTES, file_size: 0 };
-        let record = cursor.encode_record(WHOLE, content);
-        cursor.offset += record.len();
-        cursor.file_size = cursor.offset + content.len().max(FILLER_BYTES_MIN);
-
-        let size = (cursor.file_size as u64).to_le_bytes();
-        let filler = vec![FILLER; cursor.file_size - cursor.offset];
-        (cursor, [&MAGIC[..], &salt.to_le_bytes(), &size, &record, &filler].concat())
-    }
-
-    /// Returns the offset and the record that turn `previous` into `content`, or `None` if the WAL is full.
-    pub(super) fn append(&mut self, previous: &[u8], content: &[u8]) -> Option<(usize, Vec<u8>)> {
-        let record = match increment(previous, content) {
-            Some(increment) => self.encode_record(INCREMENT, &increment),
-            None => self.encode_record(WHOLE, content),
-        };
-
-        let offset = self.offset;
-        self.offset += record.len();
-        (self.offset <= self.file_size).then_some((offset, record))
-    }
-
-    fn encode_record(&self, kind: u8, data: &[u8]) -> Vec<u8> {
-        let offset = (self.offset as u64).to_le_bytes();
-        state_file::encode(self.owner, SLOT, &[&self.salt.to_le_bytes()[..], &offset, &[kind], data].concat())
-    }
-}
-
-fn increment(previous: &[u8], content: &[u8]) -> Option<Vec<u8>> {
-    let (header, entries) = content.split_at_checked(LOG_HEADER_BYTES)?;
-    let known = previous.get(LOG_HEADER_BYTES..).filter(|known| !known.is_empty())?;
-    Some([header, entries.strip_prefix(known)?].concat())
-}
 
 /// How much of a WAL could be replayed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -246,15 +172,21 @@ mod tests {
     }
 
     /// Returns a WAL of logs with these entries, and the offsets of the appended records.
-    fn wal_of(versions: &[&[u8]]) -> (Vec<u8>, Vec<usize>) {
-        let (mut cursor, mut wal) = Cursor::create(OWNER, &log(versions[0]));
+    fn wal_of(salt: u64, versions: &[&[u8]]) -> (Vec<u8>, Vec<usize>) {
+        let mut wal = [*MAGIC, salt.to_le_bytes(), 1_024_u64.to_le_bytes()].concat();
         let mut offsets = Vec::new();
-        for pair in versions.windows(2) {
-            let (offset, record) = cursor.append(&log(pair[0]), &log(pair[1])).expect("it fits");
-            wal[offset..][..record.len()].copy_from_slice(&record);
-            offsets.push(offset);
+        let mut previous: Option<&[u8]> = None;
+        for &entries in versions {
+            let increment = previous.replace(entries).and_then(|previous| entries.strip_prefix(previous));
+            let kind = if increment.is_some() { INCREMENT } else { WHOLE };
+            let place = [salt, wal.len() as u64].map(u64::to_le_bytes);
+            let record = [place.as_flattened(), &[kind], &log(increment.unwrap_or(entries))].concat();
+
+            offsets.push(wal.len());
+            wal.extend(state_file::encode(OWNER, SLOT, &record));
         }
-        (wal, offsets)
+        wal.resize(1_024, FILLER);
+        (wal, offsets.split_off(1))
     }
 
     fn replayed(wal: &[u8]) -> (Condition, Vec<u8>) {
@@ -263,15 +195,8 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_writes_only_the_header_and_its_own_entries() {
-        assert_eq!(log(b"").len(), LOG_HEADER_BYTES);
-        let (_, offsets) = wal_of(&[&[7; 5000], &[7; 5100], &[7; 5200]]);
-        assert_eq!(offsets[1] - offsets[0], 210);
-    }
-
-    #[test]
     fn no_flipped_bit_truncation_or_zeroed_end_passes_for_an_older_log() {
-        let (wal, _) = wal_of(&[b"a", b"ab", b"c", b"cd"]);
+        let (wal, _) = wal_of(1, &[b"a", b"ab", b"c", b"cd"]);
         assert_eq!(replayed(&wal), (Condition::Intact, log(b"cd")));
 
         for at in 0..wal.len() {
@@ -288,20 +213,20 @@ mod tests {
 
     #[test]
     fn replay_ends_at_a_damaged_increment_unless_a_whole_record_follows() {
-        let (mut wal, offsets) = wal_of(&[b"a", b"ab", b"abc"]);
+        let (mut wal, offsets) = wal_of(1, &[b"a", b"ab", b"abc"]);
         wal[offsets[0]] ^= 1;
         assert_eq!(replayed(&wal), (Condition::Broken, log(b"a")));
         assert_eq!(Replay::read(&wal).into_salvage(), log(b"ac"));
 
-        let (mut wal, offsets) = wal_of(&[b"a", b"ab", b"abc", b"d", b"de"]);
+        let (mut wal, offsets) = wal_of(1, &[b"a", b"ab", b"abc", b"d", b"de"]);
         wal[offsets[0]] ^= 1;
         assert_eq!(replayed(&wal), (Condition::Doubtful, log(b"de")));
     }
 
     #[test]
     fn a_record_of_another_wal_is_not_replayed() {
-        let (mut wal, _) = wal_of(&[b"a"]);
-        let (other, offsets) = wal_of(&[b"a", b"ab"]);
+        let (mut wal, _) = wal_of(1, &[b"a"]);
+        let (other, offsets) = wal_of(2, &[b"a", b"ab"]);
         wal[offsets[0]..].copy_from_slice(&other[offsets[0]..]);
         assert_eq!(replayed(&wal), (Condition::Doubtful, log(b"a")));
     }
@@ -316,16 +241,5 @@ mod tests {
 
         wal[10] ^= 1;
         assert_eq!(replayed(&wal), (Condition::Doubtful, b"new".to_vec()));
-    }
-
-    #[test]
-    fn release_0_1_3_takes_the_marker_for_a_later_format() {
-        assert_eq!(state_file::decode(SLOT, &marker(OWNER)), Err(state_file::Damage::OtherFormat));
-
-        let mut boot = bruit_core::Boot::new(OWNER, "a", bruit_core::virtual_addr(1), 1, [7; 32]);
-        assert_eq!(
-            boot.restore_file(SLOT, Some(&marker(OWNER))),
-            Err(bruit_core::ConfigError::WriteAheadLog)
-        );
     }
 }
