@@ -21,7 +21,7 @@ MANUAL = Path(__file__).resolve().parents[2] / "docs/tcp-and-tls.md"
 
 
 def with_key(old: Path, new: Path, secrets: Path) -> None:
-    """Voters with a key, and the lease term of the templates."""
+    """Voters with a key, and the lease term of the templates of 0.2.0."""
     subprocess.run([old, "keygen", "--add", secrets / "keyring"], check=True)
     ENV["BRUIT_KEYRING"] = str(secrets / "keyring")
 

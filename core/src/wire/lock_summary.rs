@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 use core::fmt;
+use core::time::Duration;
 
 use serde::Serialize;
 
@@ -14,16 +15,20 @@ const SPARSE_FORMAT: u8 = 1;
 const DENSE_FORMAT: u8 = 2;
 /// The format for saturated counters: their lowest value, and then the higher ones as in the sparse format.
 const SATURATED_FORMAT: u8 = 3;
+/// Marks the format of an exact summary. One byte for each class of reservations follows the format.
+const EXACT_FLAG: u8 = 0x10;
+const CLASSES: usize = 4;
 const SPARSE_ENTRY_BYTES: usize = 3;
+const DENSE_BYTES: usize = 1 + LockSummary::COUNTERS as usize;
 
 /// The bytes after the fields of a lease message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaseTrailer<'a> {
     /// In a vote, the voter's current cookie. In a request, the last cookie from that voter, or 0. A vote on
-    /// a Prepare has the age of its summary instead, in milliseconds.
+    /// a Prepare has the age of its summary instead, and the rest of the previous lease.
     pub cookie: u64,
     /// An encoded summary, or no bytes if the sender has none. A vote on a proposal may name the voter's
-    /// previous lease instead (rule E37).
+    /// previous lease instead (rule E37). It and a renewal may also name a summary that the voter has (rule E38).
     pub summary: &'a [u8],
 }
 
@@ -84,31 +89,73 @@ impl Counter {
 /// Trailing zeros are omitted, which gives equal summaries equal bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 #[cfg_attr(feature = "replay", derive(serde::Deserialize))]
-pub(crate) struct LockSummary(Vec<u8>);
+pub(crate) struct LockSummary {
+    counters: Vec<u8>,
+    /// For each value of [`Counter::leases`], the longest reservation in 255ths of that many leases, or 0. Only a
+    /// leader that follows rule E38 states them. A full summary leaves no room for more bytes.
+    longest: Option<[u8; CLASSES]>,
+}
 
 impl LockSummary {
     pub(crate) const COUNTERS: u16 = 1_024;
-    pub(crate) const BYTES_MAX: usize = 1 + Self::COUNTERS as usize;
+    pub(crate) const BYTES_MAX: usize = CLASSES + DENSE_BYTES;
+
+    /// Returns the summary by which any lock may be held for the longest reservation.
+    pub(crate) fn unknown() -> Self {
+        let mut summary = Self::default();
+        summary.saturate(Self::COUNTERS, 4);
+        summary
+    }
+
+    /// Whether an encoded summary is exact.
+    pub(crate) const fn is_exact(bytes: &[u8]) -> bool {
+        matches!(bytes, [format, ..] if *format & 0xf0 == EXACT_FLAG)
+    }
+
+    /// Makes this an exact summary, whose reservations must then be [noted](Self::note_reservation).
+    pub(crate) const fn make_exact(&mut self) {
+        self.longest = Some([0; CLASSES]);
+    }
+
+    /// Returns the summary for a release that cannot read an exact one.
+    pub(crate) fn rounded(self) -> Self {
+        Self { longest: None, ..self }
+    }
+
+    /// Notes that a reservation of the class `leases` lasts for `duration`. That many leases last for `rounded`.
+    pub(crate) fn note_reservation(&mut self, leases: u8, duration: Duration, rounded: Duration) {
+        if let Some(longest) = &mut self.longest {
+            let share = (duration.as_nanos() * u128::from(u8::MAX)).div_ceil(rounded.as_nanos());
+            let longest = &mut longest[usize::from(leases - 1)];
+            *longest = u8::try_from(share).unwrap_or(u8::MAX).max(*longest);
+        }
+    }
+
+    /// Returns how long the locks of the class `leases` are reserved. That many leases last for `rounded`.
+    pub(crate) fn reservation(&self, leases: u8, rounded: Duration) -> Duration {
+        let share = self.longest.map(|longest| longest[usize::from(leases - 1)]).filter(|share| *share != 0);
+        share.map_or(rounded, |share| rounded * share.into() / u8::MAX.into())
+    }
 
     /// Returns the counters that are not zero, with their indexes.
     pub(crate) fn counters(&self) -> impl Iterator<Item = (u16, Counter)> {
         (0..)
-            .zip(&self.0)
+            .zip(&self.counters)
             .filter(|(_, byte)| **byte != 0)
             .map(|(index, byte)| (index, Counter::from_byte(*byte)))
     }
 
     fn get(&self, index: u16) -> Counter {
-        Counter::from_byte(self.0.get(usize::from(index)).copied().unwrap_or(0))
+        Counter::from_byte(self.counters.get(usize::from(index)).copied().unwrap_or(0))
     }
 
     fn set(&mut self, index: u16, counter: Counter) {
         let index = usize::from(index);
-        self.0.resize(self.0.len().max(index + 1), 0);
-        self.0[index] = counter.to_byte();
+        self.counters.resize(self.counters.len().max(index + 1), 0);
+        self.counters[index] = counter.to_byte();
 
-        let used = self.0.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-        self.0.truncate(used);
+        let used = self.counters.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        self.counters.truncate(used);
     }
 
     /// Sets one counter to zero.
@@ -128,8 +175,8 @@ impl LockSummary {
     /// Declares that any lock of the first `len` counters may be held for `leases` lease durations.
     pub(crate) fn saturate(&mut self, len: u16, leases: u8) {
         let lowest = Counter { count: Counter::SATURATED, leases }.to_byte();
-        self.0.resize(self.0.len().max(len.into()), 0);
-        for byte in &mut self.0[..len.into()] {
+        self.counters.resize(self.counters.len().max(len.into()), 0);
+        for byte in &mut self.counters[..len.into()] {
             *byte = lowest.max(*byte | Counter::SATURATED);
         }
     }
@@ -142,6 +189,13 @@ impl LockSummary {
 
     /// Merges another summary by taking the maximum of each counter.
     pub(crate) fn merge(&mut self, other: &Self) {
+        self.longest = match (self.longest, other.longest) {
+            _ if self.counters.is_empty() => other.longest,
+            _ if other.counters.is_empty() => self.longest,
+            (Some(local), Some(other)) => Some(core::array::from_fn(|class| local[class].max(other[class]))),
+            (None, _) | (_, None) => None,
+        };
+
         for (index, Counter { count, leases }) in other.counters() {
             let local = self.get(index);
             self.set(index, Counter { count: local.count.max(count), leases: local.leases.max(leases) });
@@ -150,11 +204,20 @@ impl LockSummary {
 
     /// Returns the shortest encoding.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let is_saturated = self.0.len() == usize::from(Self::COUNTERS)
-            && self.0.iter().all(|byte| byte & Counter::SATURATED == Counter::SATURATED);
-        let base = if is_saturated { self.0.iter().copied().min().unwrap_or(0) } else { 0 };
+        let mut bytes = self.encode_counters();
+        if let Some(longest) = self.longest {
+            bytes[0] |= EXACT_FLAG;
+            bytes.splice(1..1, longest);
+        }
+        bytes
+    }
 
-        let used = self.0.iter().filter(|byte| **byte != base).count();
+    fn encode_counters(&self) -> Vec<u8> {
+        let is_saturated = self.counters.len() == usize::from(Self::COUNTERS)
+            && self.counters.iter().all(|byte| byte & Counter::SATURATED == Counter::SATURATED);
+        let base = if is_saturated { self.counters.iter().copied().min().unwrap_or(0) } else { 0 };
+
+        let used = self.counters.iter().filter(|byte| **byte != base).count();
         if used * SPARSE_ENTRY_BYTES < usize::from(Self::COUNTERS) {
             let mut bytes =
                 if is_saturated { Vec::from([SATURATED_FORMAT, base]) } else { Vec::from([SPARSE_FORMAT]) };
@@ -165,15 +228,25 @@ impl LockSummary {
             return bytes;
         }
 
-        let mut bytes = alloc::vec![0; Self::BYTES_MAX];
+        let mut bytes = alloc::vec![0; DENSE_BYTES];
         bytes[0] = DENSE_FORMAT;
-        bytes[1..=self.0.len()].copy_from_slice(&self.0);
+        bytes[1..=self.counters.len()].copy_from_slice(&self.counters);
         bytes
     }
 
     /// Decodes a summary. Empty input, an unknown format and an invalid encoding all return `None`, which
     /// means that the held locks are unknown.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        if !Self::is_exact(bytes) {
+            return Self::decode_counters(bytes);
+        }
+
+        let (longest, counters) = bytes[1..].split_first_chunk()?;
+        let counters = [&[bytes[0] & !EXACT_FLAG], counters].concat();
+        Some(Self { longest: Some(*longest), ..Self::decode_counters(&counters)? })
+    }
+
+    fn decode_counters(bytes: &[u8]) -> Option<Self> {
         let mut summary = Self::default();
         if let [SATURATED_FORMAT, base, ..] = bytes {
             summary.saturate(Self::COUNTERS, Counter::from_byte(*base).leases);
@@ -195,7 +268,7 @@ impl LockSummary {
                     add(u16::from_le_bytes([entry[0], entry[1]]), entry[2])?;
                 }
             }
-            [DENSE_FORMAT, values @ ..] if bytes.len() == Self::BYTES_MAX => {
+            [DENSE_FORMAT, values @ ..] if bytes.len() == DENSE_BYTES => {
                 for (index, byte) in (0..).zip(values) {
                     add(index, *byte)?;
                 }
@@ -218,16 +291,46 @@ mod tests {
         #[test]
         fn lock_summary_round_trips(
             locks in prop::collection::vec((0..1_024_u16, 1..99_u32, 1..=4_u8), 0..800),
+            is_exact: bool,
         ) {
             let mut summary = LockSummary::default();
+            if is_exact {
+                summary.make_exact();
+            }
             for (index, count, leases) in locks {
                 summary.add(index, count, leases);
+                summary.note_reservation(leases, Duration::from_millis(index.into()), Duration::from_secs(1));
             }
 
             let bytes = summary.encode();
             prop_assert!(bytes.len() <= LockSummary::BYTES_MAX);
             prop_assert_eq!(LockSummary::decode(&bytes), Some(summary));
         }
+    }
+
+    // Rule E30.
+    #[test]
+    fn merged_summary_is_exact_only_if_each_one_with_locks_is() {
+        const ROUNDED: Duration = Duration::from_millis(510);
+        let summary = |millis: Option<u64>| {
+            let mut summary = LockSummary::default();
+            summary.add(7, 1, 1);
+            if let Some(millis) = millis {
+                summary.make_exact();
+                summary.note_reservation(1, Duration::from_millis(millis), ROUNDED);
+            }
+            summary
+        };
+        let merged = |summaries: &[LockSummary]| {
+            let mut merged = LockSummary::default();
+            summaries.iter().for_each(|summary| merged.merge(summary));
+            merged.reservation(1, ROUNDED).as_millis()
+        };
+
+        assert_eq!(merged(&[summary(Some(39)), LockSummary::default(), summary(Some(30))]), 40);
+        assert_eq!(merged(&[summary(Some(40)), summary(None)]), 510);
+        assert_eq!(merged(&[summary(None), summary(Some(40))]), 510);
+        assert_eq!(summary(Some(258)).encode(), [0x11, 129, 0, 0, 0, 7, 0, 1]);
     }
 
     #[test]

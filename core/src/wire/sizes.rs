@@ -163,7 +163,7 @@ const _: () = assert!(RESPONSE_BYTES_MAX <= MESSAGE_SPACE_MIN);
 /// The maximum overhead of forwarding a message through another member: tag, length, sender, boot number.
 pub(crate) const FORWARDED_BYTES: usize = MESSAGE_BYTES + 8 + 8;
 /// The space that a lease renewal reserves for the summary of the held locks.
-const LEASE_SUMMARY_BYTES: usize = 1_033;
+const LEASE_SUMMARY_BYTES: usize = 1_037;
 /// The longest part of a roster: tag, length, version, length of the roster, offset, bytes.
 const ROSTER_PART_BYTES_MAX: usize = MESSAGE_BYTES + 3 * 4 + FRAGMENT_BYTES;
 const _: () = assert!(FORWARDED_BYTES + LEASE_ASK_BYTES + LEASE_SUMMARY_BYTES <= MESSAGE_SPACE_MIN);

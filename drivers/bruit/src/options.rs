@@ -17,6 +17,7 @@ use crate::base::text::{shortened, span};
 use crate::disk::keyring::Keys;
 
 mod choices;
+mod dev_cluster;
 mod hints;
 mod spelling;
 mod transport;
@@ -24,6 +25,7 @@ mod variables;
 
 pub use crate::base::flaw::plain_name;
 pub use choices::{Choices, Naming};
+pub use dev_cluster::{DevCluster, DevSeat, dev_voters};
 pub use hints::{SYNONYMS, intended_option};
 pub use spelling::{Spelling, trim_variable, voter_list_flaw};
 pub use transport::{Protocol, Transport, transport};
@@ -68,7 +70,7 @@ pub fn lease_warning(config: &Config) -> Option<String> {
     })
 }
 
-/// Parses the term of lease renewals: a duration, or `off` for a whole lease.
+/// Parses the term of lease renewals: a duration, or `off` for the default.
 pub fn lease_term(text: &str) -> Result<Option<Duration>, String> {
     if text.trim().eq_ignore_ascii_case("off") {
         Ok(None)

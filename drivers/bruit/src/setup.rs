@@ -22,7 +22,7 @@ use crate::driver::{Driver, Settings, Started};
 use crate::error::StartError;
 use crate::handle::shared::{Shared, WakeUp};
 use crate::handle::stats::Status;
-use crate::options::{DEFAULT_PORT, Transport, full_bind_address, lease_warning};
+use crate::options::{DEFAULT_PORT, DevSeat, Transport, full_bind_address, lease_warning};
 use crate::platform::runtime::{Runtime, Socket, look_up as look_up_in};
 use crate::setup::env_choices::EnvChoices;
 use crate::socket::membership::InterfaceLookup;
@@ -179,7 +179,14 @@ impl Setup {
         }
         self.name_voters(&mut started.driver)?;
 
-        Ok(Opened { socket, receivers, started, peers_file: self.peers_file, keys })
+        Ok(Opened {
+            socket,
+            receivers,
+            started,
+            peers_file: self.peers_file,
+            keys,
+            dev_seat: self.env.dev_seat,
+        })
     }
 
     /// Joins the multicast group, and returns the sockets that the loop must read.
@@ -307,6 +314,7 @@ pub(crate) struct Opened {
     started: Started,
     peers_file: Option<PathBuf>,
     keys: Option<LoadedKeys>,
+    dev_seat: Option<Arc<DevSeat>>,
 }
 
 impl Opened {
@@ -347,6 +355,8 @@ impl Opened {
         if let Some(state) = state {
             let weak = Arc::downgrade(&shared);
             let done = move |slot, serial, written| {
+                // The seat stays taken for as long as its state directory is in use.
+                let _seat = &self.dev_seat;
                 if let Some(shared) = weak.upgrade() {
                     shared.on_stored(slot, serial, written);
                 }

@@ -9,7 +9,7 @@ mod broadcast;
 
 use core::time::Duration;
 
-use bruit_core::{AdmissionPolicy, Config, ElectionMode, Estimate, Hearsay};
+use bruit_core::{AdmissionPolicy, Config, Estimate, Hearsay};
 
 pub use broadcast::BroadcastBounds;
 
@@ -96,8 +96,6 @@ pub struct Bounds {
     /// In each `heal_interval`, the node may also send one request about its own id, and forward such
     /// requests for other members.
     pub settled_bytes_per_second: u64,
-    /// The additional bytes per second that a member may send to each voter to renew its lease (check CM9).
-    pub lease_bytes_per_second: u64,
     /// The bounds for broadcasts.
     pub broadcast: BroadcastBounds,
 }
@@ -168,10 +166,6 @@ impl Bounds {
                 * (2 * MILLION + extra_datagrams * failure_ppm(loss_ppm, 2))
                 / MILLION
                 + (4 * ID_REQUEST_BYTES).div_ceil(settings.heal_interval.as_secs().max(5)),
-            lease_bytes_per_second: match config.election.mode {
-                ElectionMode::Lease => estimate.lease_bytes_per_second,
-                _ => 0,
-            },
             broadcast,
         }
     }

@@ -58,7 +58,7 @@ fn with_leases<'a>(
 
 /// Returns the fencing token of a process, if it is the leader according to its own clock.
 pub(super) fn token(index: Index, cx: &CheckContext<'_>) -> Option<u64> {
-    cx.node(index)?.election().token(cx.nodes.local_now(index))
+    cx.node(index)?.election().elected_token(cx.nodes.local_now(index))
 }
 
 /// Returns the generation of a process's roster.
@@ -135,7 +135,7 @@ pub(super) mod fixture {
         let mut now = Time::ZERO + start;
         join_with_voters(&mut node, [id], now);
 
-        while now < Time::ZERO + after || node.election().token(now).is_none() {
+        while now < Time::ZERO + after || node.election().elected_token(now).is_none() {
             now = node.next_wake().expect("a running node always has a timer");
             node.handle(Event::Tick, now);
         }

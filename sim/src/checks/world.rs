@@ -3,6 +3,7 @@
 
 mod admissions;
 mod delays;
+mod elections;
 mod forgeries;
 mod voters;
 
@@ -18,6 +19,7 @@ use crate::base::{Index, MILLION};
 use crate::kernel::{Happening, Memory};
 use admissions::Admissions;
 use delays::DelayHistory;
+use elections::Elections;
 use forgeries::Forgeries;
 use voters::VoterHistory;
 pub(super) use voters::voters_of;
@@ -122,6 +124,7 @@ pub(crate) struct World {
     pub(super) changes: Changes,
     pub(super) delays: DelayHistory,
     pub(super) voters: VoterHistory,
+    pub(super) elections: Elections,
     /// The history of packet loss at any rate. Long delays do not count as loss here.
     any_loss: LossHistory,
     /// The processes with a bandwidth limit or a simulated processing time per event.
@@ -146,9 +149,13 @@ impl World {
 
     /// Records a trace event.
     pub(crate) fn observe(&mut self, at: Time, event: &Happening<'_>, nodes: &dyn Nodes) {
+        self.elections.observe(event, nodes);
         self.changes.observe(at, event, nodes);
         self.delays.observe(at, event, nodes);
         self.voters.observe(event, nodes);
+        if let Some((leader, Some(_))) = self.elections.change {
+            self.voters.on_elected(leader, nodes);
+        }
         self.forgeries.observe(event);
 
         match *event {

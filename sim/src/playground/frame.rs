@@ -65,7 +65,7 @@ impl Frame {
     pub(super) fn of(sim: &Sim<Member>, run: &Run) -> Self {
         let cluster = sim.cluster();
         let millis = |time: Duration| u64::try_from(time.as_millis()).expect("a run lasts at most an hour");
-        let leader = |node: &Node| match node.election().leadership() {
+        let leader = |node: &Node| match node.election().elected() {
             Leadership::Leading { .. } => node.id().0,
             Leadership::Following { leader, .. } => leader.0,
             Leadership::Vacant | Leadership::NoQuorum | _ => 0,

@@ -89,6 +89,12 @@ class Cluster(ABC):
         for member in MEMBERS:
             self.members[member].wait()
 
+    def cpu_millis(self) -> float:
+        """Returns the CPU time of all three members."""
+        tasks = [Path(f"/proc/{self.members[member].pid}/task") for member in MEMBERS]
+        threads = [thread for task in tasks for thread in task.iterdir()]
+        return sum(int((thread / "schedstat").read_text().split()[0]) for thread in threads) / 1e6
+
     def close(self) -> None:
         for process in self.processes:
             process.kill()
@@ -96,11 +102,11 @@ class Cluster(ABC):
 
 
 class Bruit(Cluster):
-    def __init__(self, directory: str, attempt: float, has_term: bool = False, binary: str = "bruit") -> None:
+    def __init__(self, directory: str, attempt: float, binary: str = "bruit") -> None:
         super().__init__(directory, attempt)
         self.binary = binary
         self.addrs = free_addrs(3)
-        self.options = "--lease-term 1s" if has_term else ""
+        self.options = ""
 
     def command(self, arguments: str) -> list[str]:
         return [self.binary, *arguments.split()]
@@ -121,23 +127,16 @@ class Bruit(Cluster):
         words = f"lock {next(NAMES)} --wait {round(self.attempt * 1000)}ms --control {member}.sock -- true"
         return self.spawn(self.command(words)).wait() == 0
 
-    def counters(self) -> list[float]:
-        """Returns the CPU time in milliseconds, and the datagrams and bytes sent, of all three members."""
-        totals = [0.0, 0.0, 0.0]
-        for member in MEMBERS:
-            threads = Path(f"/proc/{self.members[member].pid}/task").iterdir()
-            totals[0] += sum(int((thread / "schedstat").read_text().split()[0]) for thread in threads) / 1e6
-
-            command = self.command(f"stats --control {member}.sock")
-            lines = self.spawn(command, subprocess.PIPE).communicate()[0].decode().splitlines()
-            metrics = {words[0]: words[1] for words in map(str.split, lines) if len(words) > 1}
-            totals[1] += float(metrics["datagrams_sent"])
-            totals[2] += float(metrics["bytes_sent"])
-        return totals
-
     def leads(self, member: Member) -> bool:
         output = self.spawn(self.command(f"leader --control {member}.sock"), subprocess.PIPE).communicate()[0]
         return output.split()[:1] == [str(member).encode()]
+
+
+class DevBruit(Bruit):
+    """The temporary cluster of `BRUIT_DEV=3`."""
+
+    def member_command(self, member: Member) -> list[str]:
+        return ["env", "BRUIT_DEV=3", *self.command(f"agent --control {member}.sock")]
 
 
 class FastBruit(Bruit):
@@ -206,8 +205,8 @@ def leader(cluster: Cluster) -> int:
 class Service(Bruit):
     """Three members of the tutorial's service."""
 
-    def __init__(self, directory: str, attempt: float, has_term: bool, binary: str) -> None:
-        super().__init__(directory, attempt, has_term, binary)
+    def __init__(self, directory: str, attempt: float, binary: str) -> None:
+        super().__init__(directory, attempt, binary)
         self.log = Path(directory, "orders.log")
 
     def start(self, member: Member) -> None:
@@ -219,7 +218,6 @@ class Service(Bruit):
             "BRUIT_JOIN": ",".join(self.addrs),
             "BRUIT_VOTERS": "0,1,2",
             "BRUIT_STATE": str(member),
-            "BRUIT_LEASE_TERM": "1s" if self.options else "off",
         }
         with self.log.open("a") as log:
             process = subprocess.Popen([self.binary], cwd=self.directory, env=ENV | variables, stdout=log)

@@ -1,6 +1,6 @@
 //! Converts requests and votes to and from their messages.
 //!
-//! Two fields have a second meaning, which the step or the vote selects. Only this file knows that.
+//! Three fields have a second meaning, which the step or the vote selects. Only this file knows that.
 
 use core::time::Duration;
 
@@ -44,5 +44,38 @@ impl Vote {
         let has_complete_history = granted && wait == COMPLETE_HISTORY_MILLIS;
         let wait = if has_complete_history { Duration::ZERO } else { Duration::from_millis(wait.into()) };
         Self { ticket, granted, promised, wait, has_complete_history }
+    }
+}
+
+/// What a voter tells a candidate about the past, in place of the cookie of a vote on a Prepare.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Report {
+    /// The age of the voter's summary (rule E30).
+    pub(super) age: Duration,
+    /// The time until the whole leases have ended that the voter has granted, unless they were released (rule E39).
+    pub(super) lease_rest: Duration,
+    /// Whether that time concerns only the lease that the voter's summary belongs to.
+    pub(super) is_of_latest_lease: bool,
+}
+
+impl Report {
+    /// The age has the low half. A candidate of 0.2.0 takes any greater value for an age of zero, which is safe.
+    const REST_SHIFT: u32 = 32;
+    const REST_MAX: u64 = (1 << 24) - 1;
+    const LATEST_LEASE_BIT: u64 = 1 << 56;
+
+    pub(super) fn encode(self) -> u64 {
+        let age = (nanos(self.age) / 1_000_000).min(u32::MAX.into());
+        let rest = nanos(self.lease_rest).div_ceil(1_000_000).min(Self::REST_MAX);
+        let flag = if self.is_of_latest_lease && rest > 0 { Self::LATEST_LEASE_BIT } else { 0 };
+        flag | rest << Self::REST_SHIFT | age
+    }
+
+    pub(super) const fn decode(bits: u64) -> Self {
+        Self {
+            age: Duration::from_millis(bits & u32::MAX as u64),
+            lease_rest: Duration::from_millis(bits >> Self::REST_SHIFT & Self::REST_MAX),
+            is_of_latest_lease: bits & Self::LATEST_LEASE_BIT != 0,
+        }
     }
 }

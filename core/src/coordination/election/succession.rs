@@ -34,6 +34,11 @@ impl Succession {
         }
     }
 
+    /// Returns the owner of the previous lease, if that is known. The caller must be the leader.
+    pub(super) fn predecessor(&self) -> Option<Owner> {
+        self.predecessor.map(LeaseName::owner)
+    }
+
     /// Keeps the final summary of a release. A late copy from a much earlier leader must not replace it, so
     /// the local voter's `store` must know the lease.
     pub(super) fn on_request(

@@ -15,14 +15,17 @@ use serde::Serialize;
 use smallvec::SmallVec;
 
 use super::acceptor::{Owner, VoteRequest};
+use super::encoding::Report;
 use super::proposer::OPEN_REQUESTS_MAX;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::wire::{LeaseTrailer, LockSummary, Step};
 
-/// One wire field carries either a cookie or the age of a lock summary in milliseconds. This bit is set if
-/// the value is a cookie.
+/// One wire field carries either a cookie or a [`Report`]. This bit is set if the value is a cookie.
 const COOKIE_BIT: u64 = 1 << 63;
+
+/// A longer summary is sent to each voter only until that voter has it (rule E38).
+const REPEATED_BYTES_MAX: usize = 32;
 
 /// Whether an exchange with the voters, which began at `sent`, has taken less than half a lease.
 ///
@@ -36,8 +39,24 @@ fn is_within_half_lease(sent: Time, lease: Duration, now: Time) -> bool {
     now.since(sent) < lease / 2
 }
 
-fn saturating_millis(duration: Duration) -> u32 {
-    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+/// Stands for a summary that the voter has, by the ticket of a renewal that has carried it (rule E38).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
+pub(super) struct SummaryName(pub(super) [u8; 9]);
+
+impl SummaryName {
+    /// The first byte, which is not the format of any summary.
+    const MARKER: u8 = 0xff;
+
+    fn new(ticket: u64) -> Self {
+        let mut bytes = [Self::MARKER; 9];
+        bytes[1..].copy_from_slice(&ticket.to_le_bytes());
+        Self(bytes)
+    }
+
+    fn ticket_in(bytes: &[u8]) -> Option<u64> {
+        bytes.strip_prefix(&[Self::MARKER])?.try_into().ok().map(u64::from_le_bytes)
+    }
 }
 
 /// Identifies a lease in a vote, where it takes the place of a summary (rule E37).
@@ -58,6 +77,11 @@ impl LeaseName {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
     }
+
+    pub(super) fn owner(self) -> Owner {
+        let (numbers, _) = self.0[1..].as_chunks();
+        Owner { id: NodeId(u64::from_le_bytes(numbers[1])), boot: u64::from_le_bytes(numbers[2]) }
+    }
 }
 
 /// A voter's copy of the leader's summary of held locks.
@@ -75,11 +99,10 @@ pub(super) struct SummaryStore {
     cookie: u64,
     /// The encoded summary; empty if there is none.
     summary: Vec<u8>,
-    /// The time from which the lock summary's age is measured. No request that this voter has received
-    /// extends a lease beyond this time (rule E30).
-    age_measured_from: Time,
-    /// The age in milliseconds that the summary had reached by then, while this voter was stopped.
-    initial_age: u32,
+    /// The name of `summary`, if that is long.
+    name: Option<SummaryName>,
+    /// When this voter has last received a proposal or a summary, and how long ago that was by then (rule E30).
+    last_request: Option<(Time, Duration)>,
 }
 
 impl SummaryStore {
@@ -91,8 +114,8 @@ impl SummaryStore {
             ticket: 0,
             cookie: random >> 2 | COOKIE_BIT,
             summary: Vec::new(),
-            age_measured_from: Time::MAX,
-            initial_age: 0,
+            name: None,
+            last_request: None,
         }
     }
 
@@ -100,6 +123,7 @@ impl SummaryStore {
     pub(super) fn reset(&mut self) {
         self.lease = None;
         self.previous = None;
+        self.name = None;
         self.cookie += 1;
         self.summary.clear();
     }
@@ -108,22 +132,34 @@ impl SummaryStore {
     pub(super) fn assume(&mut self, summary: Vec<u8>) {
         self.reset();
         self.summary = summary;
-        self.age_measured_from = Time::MAX;
-        self.initial_age = 0;
+        self.last_request = None;
     }
 
-    /// Stores the summary of this voter's previous process. It has the age `age` at the time `at`.
-    pub(super) fn resume(&mut self, summary: Vec<u8>, at: Time, age: Duration) {
+    /// Stores the summary of this voter's previous process, which has stopped `pause` before `now`.
+    pub(super) fn resume(&mut self, summary: Vec<u8>, pause: Duration, now: Time) {
         self.assume(summary);
-        self.age_measured_from = at;
-        self.initial_age = saturating_millis(age);
+        self.last_request = Some((now, pause));
+    }
+
+    /// Returns for how long this voter has received no proposal, or `None` if it never has.
+    pub(super) fn silence(&self, now: Time) -> Option<Duration> {
+        self.last_request.map(|(at, before)| now.since(at).saturating_add(before))
+    }
+
+    /// Returns for how long no lock of the summary has been renewed, if this voter has granted the last renewal.
+    ///
+    /// The leader of an exact summary needs a round for each confirmation. Any other could confirm locks until the
+    /// end of a whole lease, which lasts for `grant` (rule E30).
+    pub(super) fn age(&self, grant: Duration, now: Time) -> Duration {
+        let unseen = if LockSummary::is_exact(&self.summary) { Duration::ZERO } else { grant };
+        self.silence(now).unwrap_or_default().saturating_sub(unseen)
     }
 
     pub(super) fn summary(&self) -> &[u8] {
         &self.summary
     }
 
-    fn lease_name(&self) -> Option<LeaseName> {
+    pub(super) fn lease_name(&self) -> Option<LeaseName> {
         self.lease.map(|(owner, round)| LeaseName::new(owner, round))
     }
 
@@ -133,18 +169,16 @@ impl SummaryStore {
     }
 
     /// Handles a request. `is_accepted` is true if the voter has granted the request or is still abstaining.
-    /// `grant_end` is the expiry time of a whole lease granted now.
     pub(super) fn on_request(
         &mut self,
         owner: Owner,
         vote_request: VoteRequest,
         is_accepted: bool,
         trailer: LeaseTrailer<'_>,
-        grant_end: Time,
+        now: Time,
     ) {
         if vote_request.step == Step::Propose || !trailer.summary.is_empty() {
-            self.age_measured_from = grant_end;
-            self.initial_age = 0;
+            self.last_request = Some((now, Duration::ZERO));
         }
 
         let is_same_lease = self.lease == Some((owner, vote_request.round));
@@ -177,25 +211,37 @@ impl SummaryStore {
 
     fn store(&mut self, ticket: u64, summary: &[u8]) {
         self.ticket = ticket;
+
+        // The leader's summary has not changed from the named renewal to this one.
+        let named = SummaryName::ticket_in(summary);
+        let stored = self.name.and_then(|name| SummaryName::ticket_in(&name.0));
+        if named.is_some() && named <= stored {
+            return;
+        }
+
+        let summary = if named.is_some() { &[] } else { summary };
         self.summary.clear();
         self.summary.extend_from_slice(summary);
+        self.name = (summary.len() > REPEATED_BYTES_MAX).then(|| SummaryName::new(ticket));
     }
 
-    /// Returns the trailer to attach to a vote, if any.
-    pub(super) fn trailer(&self, step: Step, is_granted: bool, now: Time) -> Option<LeaseTrailer<'_>> {
-        match step {
-            Step::Prepare if is_granted => {
-                let age =
-                    saturating_millis(now.since(self.age_measured_from)).saturating_add(self.initial_age);
-                Some(LeaseTrailer { cookie: age.into(), summary: &self.summary })
-            }
-            Step::Propose => {
-                // A leader that has sent a summary has won its election, and no longer needs the name.
-                let previous = self.previous.as_ref().filter(|_| self.summary.is_empty());
-                Some(LeaseTrailer { cookie: self.cookie, summary: previous.map_or(&[], |name| &name.0) })
-            }
-            Step::PreVote | Step::Prepare | Step::Release => None,
-        }
+    /// Returns the trailer of a vote on a proposal.
+    pub(super) fn trailer(&self) -> LeaseTrailer<'_> {
+        // A leader that has sent a summary has won its election, and no longer needs the previous lease.
+        let previous = self.previous.as_ref().filter(|_| self.summary.is_empty()).map(|name| &name.0[..]);
+        let name = self.name.as_ref().map(|name| &name.0[..]).or(previous);
+        LeaseTrailer { cookie: self.cookie, summary: name.unwrap_or_default() }
+    }
+}
+
+#[cfg(test)]
+#[cfg(any(clippy, not(debug_assertions)))]
+impl SummaryStore {
+    /// Returns the trailer of a model's vote.
+    pub(super) fn trailer_of(&self, step: Step, age: Duration) -> LeaseTrailer<'_> {
+        let report =
+            LeaseTrailer { cookie: Report { age, ..Report::default() }.encode(), summary: &self.summary };
+        if step == Step::Propose { self.trailer() } else { report }
     }
 }
 
@@ -227,8 +273,7 @@ impl Promises {
             *self = Self { ticket, sent, merged: Some(LockSummary::default()), age: Duration::MAX };
         }
 
-        let millis = u32::try_from(trailer.cookie).unwrap_or(0);
-        self.age = self.age.min(Duration::from_millis(millis.into()));
+        self.age = self.age.min(Report::decode(trailer.cookie).age);
         match (&mut self.merged, LockSummary::decode(trailer.summary)) {
             (Some(merged), Some(summary)) => merged.merge(&summary),
             (merged, _) => *merged = None,
@@ -255,6 +300,9 @@ pub(super) struct SummaryPublisher {
     summary: Vec<u8>,
     version: u64,
     cookies: SmallVec<(NodeId, u64), 4>,
+    /// The ticket of the first renewal with `summary`, and the voters that have stored it.
+    first_ticket: Option<u64>,
+    informed: SmallVec<NodeId, 4>,
     /// Whether the summary or a cookie has changed since the last renewal was sent.
     has_changed: bool,
     /// The renewals that are waiting for a majority, oldest first, as (ticket, summary version).
@@ -265,19 +313,43 @@ pub(super) struct SummaryPublisher {
 
 impl SummaryPublisher {
     pub(super) fn set(&mut self, version: u64, summary: Vec<u8>) {
-        self.has_changed |= (self.version, &self.summary) != (version, &summary);
+        if self.summary != summary {
+            self.has_changed = true;
+            self.summary = summary;
+            self.first_ticket = None;
+            self.informed.clear();
+        }
+        self.has_changed |= self.version != version;
         self.version = version;
-        self.summary = summary;
     }
 
-    /// Records the cookie from a vote. An outdated cookie is harmless: the voter then stores no summary, and
+    /// Lets the next renewal carry a later version of the same summary, without making that renewal due.
+    pub(super) const fn raise_version(&mut self, version: u64) {
+        self.version = version;
+    }
+
+    /// Records the trailer of a vote. An outdated one is harmless: the voter then stores no summary, and
     /// sends its cookie again.
-    pub(super) fn on_cookie(&mut self, voter: NodeId, cookie: u64) {
-        if cookie & COOKIE_BIT != 0 && !self.cookies.contains(&(voter, cookie)) {
+    pub(super) fn on_vote(&mut self, voter: NodeId, LeaseTrailer { cookie, summary }: LeaseTrailer<'_>) {
+        if cookie & COOKIE_BIT == 0 {
+            return;
+        }
+        if !self.cookies.contains(&(voter, cookie)) {
             self.cookies.retain(|(id, _)| *id != voter);
             self.cookies.push((voter, cookie));
             self.has_changed |= !self.summary.is_empty();
         }
+
+        let was_informed = self.informed.contains(&voter);
+        let is_informed = self.first_ticket.is_some() && SummaryName::ticket_in(summary) >= self.first_ticket;
+        self.informed.retain(|id| *id != voter);
+        self.informed.extend(is_informed.then_some(voter));
+        self.has_changed |= was_informed && !is_informed;
+    }
+
+    /// Returns what a renewal may carry in place of the summary, because `voter` has that already.
+    pub(super) fn name_for(&self, voter: NodeId) -> Option<SummaryName> {
+        self.first_ticket.filter(|_| self.informed.contains(&voter)).map(SummaryName::new)
     }
 
     /// Whether a renewal must be sent now. While a renewal is in flight, changes are batched for the next
@@ -292,6 +364,7 @@ impl SummaryPublisher {
             self.in_flight.remove(0);
         }
         self.in_flight.push((ticket, self.version));
+        self.first_ticket.get_or_insert(ticket);
         self.has_changed = false;
     }
 
@@ -312,6 +385,7 @@ impl SummaryPublisher {
     /// Forgets the cookies and the renewal in flight, because the voters have changed.
     pub(super) fn on_new_voters(&mut self) {
         self.cookies.clear();
+        self.informed.clear();
         self.in_flight.clear();
         self.has_changed = !self.summary.is_empty();
     }
@@ -347,6 +421,39 @@ mod tests {
             store.on_request(Owner { id: NodeId(1), boot: 1 }, renewal, false, trailer, Time::ZERO);
         }
         assert_eq!(store.summary(), summary);
+    }
+
+    // Rule E38.
+    #[test]
+    fn long_summary_is_named_only_while_the_voter_has_it() {
+        const VOTER: NodeId = NodeId(2);
+        let mut store = SummaryStore::new(7);
+        let mut publisher = SummaryPublisher::default();
+        let mut ticket = 0;
+        let mut renew = |publisher: &mut SummaryPublisher, store: &mut SummaryStore| {
+            ticket += 1;
+            publisher.on_sent(ticket);
+            let name = publisher.name_for(VOTER);
+            let summary = name.as_ref().map_or(publisher.summary(), |name| &name.0);
+            let renewal = VoteRequest { step: Step::Propose, ticket, round: 1, ended: 0, term: None };
+            let trailer = LeaseTrailer { cookie: publisher.cookie(VOTER), summary };
+            store.on_request(Owner { id: NodeId(1), boot: 1 }, renewal, true, trailer, Time::ZERO);
+            publisher.on_vote(VOTER, store.trailer());
+            (name.is_some(), store.summary().first().copied())
+        };
+
+        publisher.set(1, vec![1; 100]);
+        let mut outcomes = Vec::from([(); 3].map(|()| renew(&mut publisher, &mut store)));
+        publisher.set(2, vec![2; 100]);
+        outcomes.extend([(); 2].map(|()| renew(&mut publisher, &mut store)));
+        assert_eq!(
+            outcomes,
+            [(false, None), (false, Some(1)), (true, Some(1)), (false, Some(2)), (true, Some(2))]
+        );
+
+        // The name of a later summary must not preserve an earlier one.
+        store.store(9, &SummaryName::new(8).0);
+        assert!(store.summary().is_empty());
     }
 
     // Rule E24.

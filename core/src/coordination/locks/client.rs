@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::LockState;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
-use crate::wire::{LockEntry, LockOp};
+use crate::wire::{LockEntry, LockOp, LockTerms};
 
 /// This process's request for one named lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
@@ -116,6 +116,12 @@ impl LockRequest {
     /// Returns the TTL of the lock that the next [`entry`](Self::entry) refers to.
     pub(super) fn entry_ttl(&self) -> Duration {
         self.released.map_or(self.ttl, |released| released.ttl)
+    }
+
+    /// Returns the terms of the next [`entry`](Self::entry).
+    pub(super) fn terms(&self, now: Time) -> LockTerms {
+        let is_released = self.released.is_some_and(|released| now < released.until);
+        LockTerms { ttl: self.entry_ttl(), is_standby: self.is_standby, is_released }
     }
 
     /// Returns the next transmission time: a sixth of the TTL after a response, or sooner without a response.

@@ -21,13 +21,13 @@ use crate::wire::{Counter, LockSummary};
 const RESERVATION_LEASES_MAX: u8 = 4;
 
 /// How long the leader reserves a lock after each request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct Reservation {
     /// The duration on the leader's clock. It covers the TTL and the grace period under worst-case clock
     /// drift.
     pub(super) duration: Duration,
-    /// `duration` rounded up to whole lease durations, which is the unit of the lock summary.
+    /// `duration` rounded up to whole lease durations, which is its class in the lock summary.
     pub(super) leases: u8,
 }
 
@@ -55,6 +55,18 @@ fn duration_of_leases(leases: u8, settings: &ElectionConfig) -> Duration {
     with_drift(settings.lease * leases.into(), settings)
 }
 
+/// Moves one item between two counts. No count is zero.
+fn move_one<K: Ord + Copy>(counts: &mut SortedMap<K, u32>, from: Option<K>, to: Option<K>) {
+    if let Some(from) = from
+        && let Some(count) = counts.remove(&from).filter(|count| *count > 1)
+    {
+        counts.insert(from, count - 1);
+    }
+    if let Some(to) = to {
+        *counts.entry(to).or_default() += 1;
+    }
+}
+
 /// Locks that earlier leaders granted and whose holders have not contacted this leader yet. All of these
 /// locks expire by `until`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
@@ -79,12 +91,15 @@ pub(super) struct Counters {
     unclaimed: SortedMap<u16, UnclaimedLocks>,
     /// The number of locks for each (counter index, reservation in lease durations).
     counted: SortedMap<(u16, u8), u32>,
+    /// The number of locks for each reservation.
+    reservations: SortedMap<Reservation, u32>,
     /// `counted` in the form that is sent to the voters. It is updated one counter at a time.
     summary: LockSummary,
     /// The locks that cannot be granted or renewed yet, each with the summary version that a majority must
     /// acknowledge first.
     pending: SortedMap<String, u64>,
-    /// The version of the summary. It increases when a lock is added or a lock's reservation grows.
+    /// The version of the summary. It increases when a lock is added, when a lock's reservation grows, and when a
+    /// request arrives (rule E38).
     version: u64,
     has_changed: bool,
 }
@@ -97,15 +112,16 @@ impl Counters {
         now: Time,
     ) -> Self {
         let unclaimed = |(index, Counter { count, leases })| {
-            (index, UnclaimedLocks { count, until: now + duration_of_leases(leases, settings) })
+            let rounded = duration_of_leases(leases, settings);
+            let reservation = summary.map_or(rounded, |summary| summary.reservation(leases, rounded));
+            (index, UnclaimedLocks { count, until: now + reservation })
         };
         let mut counters = Self { len, has_changed: true, ..Self::default() };
         match summary {
-            Some(summary) => counters.unclaimed.extend(summary.counters().map(unclaimed)),
-            None => {
-                counters.holders_unknown_until =
-                    Some(now + duration_of_leases(RESERVATION_LEASES_MAX, settings))
+            Some(summary) => {
+                counters.unclaimed.extend(summary.counters().filter(|(index, _)| *index < len).map(unclaimed))
             }
+            None => counters.holders_unknown_until = Some(now + Reservation::longest(settings).duration),
         }
         counters
     }
@@ -141,10 +157,14 @@ impl Counters {
         self.is_unknown(now) || self.unclaimed.get(&index).is_some_and(|locks| now < locks.until)
     }
 
+    /// Returns the times at which inherited locks expire.
+    pub(super) fn expiries(&self) -> impl Iterator<Item = Time> {
+        self.unclaimed.values().map(|locks| locks.until).chain(self.holders_unknown_until)
+    }
+
     /// Returns the wait for the locks that earlier leaders may have granted.
     pub(super) fn startup_wait(&self, now: Time) -> Option<StartupWait> {
-        let expiries = self.unclaimed.values().map(|locks| locks.until).chain(self.holders_unknown_until);
-        let remaining = expiries.max().filter(|until| now < *until)?.since(now);
+        let remaining = self.expiries().max().filter(|until| now < *until)?.since(now);
 
         let reason = if self.blocks_all(now) { WaitReason::UnknownLocks } else { WaitReason::UnclaimedLocks };
         Some(StartupWait::new(reason, remaining))
@@ -180,32 +200,50 @@ impl Counters {
         });
     }
 
-    /// Changes a lock's reservation in the summary from `before` to `after` lease durations. A value of 0
-    /// means that the summary does not include the lock.
-    pub(super) fn recount(&mut self, name: &str, index: u16, [before, after]: [u8; 2]) {
+    /// Changes a lock's reservation in the summary from `before` to `after`. `None` means that the summary does not
+    /// include the lock.
+    pub(super) fn recount(&mut self, name: &str, index: u16, [before, after]: [Option<Reservation>; 2]) {
         if before == after {
             return;
         }
         self.has_changed = true;
-        self.move_count(index, [before, after]);
-        if after == 0 {
-            self.pending.remove(name);
-            return;
-        }
+        self.move_count(index, [before, after].map(|reservation| reservation.map_or(0, |it| it.leases)));
+        move_one(&mut self.reservations, before, after);
 
-        self.version += 1;
+        if after.is_some() {
+            self.defer(name);
+        } else {
+            self.pending.remove(name);
+        }
+    }
+
+    /// Keeps a lock from being granted until a majority has granted a further renewal.
+    pub(super) fn defer(&mut self, name: &str) {
+        self.request_round();
         self.pending.insert(name.to_owned(), self.version);
+    }
+
+    /// Makes the leader renew its lease as soon as possible.
+    pub(super) const fn request_round(&mut self) {
+        self.next_version();
+        self.has_changed = true;
+    }
+
+    /// Returns a version that only later renewals carry.
+    pub(super) const fn next_version(&mut self) -> u64 {
+        self.version += 1;
+        self.version
+    }
+
+    pub(super) const fn version(&self) -> u64 {
+        self.version
     }
 
     /// Changes one lock's reservation from `before` to `after` lease durations, and updates the counter
     /// `index` in the summary of held locks.
     fn move_count(&mut self, index: u16, [before, after]: [u8; 2]) {
-        if let Some(count) = self.counted.remove(&(index, before)).filter(|count| *count > 1) {
-            self.counted.insert((index, before), count - 1);
-        }
-        if after != 0 {
-            *self.counted.entry((index, after)).or_default() += 1;
-        }
+        let key = |leases| (leases != 0).then_some((index, leases));
+        move_one(&mut self.counted, key(before), key(after));
 
         // Rebuild the counter, because its saturating count and its maximum cannot be decremented.
         self.summary.reset(index);
@@ -247,23 +285,43 @@ impl Counters {
 
     /// Returns the summary of this leader's locks, and of the inherited locks that may be held at `now`.
     pub(super) fn summary_at(&self, settings: &ElectionConfig, now: Time) -> LockSummary {
+        let mut summary = self.summary.clone();
+        summary.make_exact();
+        let classes =
+            [1, 2, 3, 4].map(|leases| Reservation { duration: duration_of_leases(leases, settings), leases });
+        for class in classes {
+            let longest = self.reservations.range(..=class).next_back().map(|(longest, _)| longest);
+            if let Some(longest) = longest.filter(|longest| longest.leases == class.leases) {
+                summary.note_reservation(class.leases, longest.duration, class.duration);
+            }
+        }
+
         // Add the inherited locks only now, because their remaining time keeps changing. Such locks exist
         // only after a failover.
-        let mut summary = self.summary.clone();
-        let expiries = [1, 2, 3].map(|leases| now + duration_of_leases(leases, settings));
-        let leases_until = |until: Time| {
-            let leases = (1..).zip(expiries).find_map(|(leases, end)| (until <= end).then_some(leases));
-            leases.unwrap_or(RESERVATION_LEASES_MAX)
+        let note = |summary: &mut LockSummary, until: Time| {
+            let rest = until.since(now);
+            let class = classes.into_iter().find(|class| rest <= class.duration).unwrap_or(classes[3]);
+            summary.note_reservation(class.leases, rest, class.duration);
+            class.leases
         };
         for (index, locks) in self.unclaimed.iter().filter(|(_, locks)| now < locks.until) {
-            summary.add(*index, locks.count.into(), leases_until(locks.until));
+            let leases = note(&mut summary, locks.until);
+            summary.add(*index, locks.count.into(), leases);
         }
 
         // Saturated counters pass the rest of the wait for unknown locks on to a successor.
         if let Some(until) = self.holders_unknown_until.filter(|until| now < *until) {
-            summary.saturate(self.len, leases_until(until));
+            let leases = note(&mut summary, until);
+            summary.saturate(self.len, leases);
         }
         summary
+    }
+
+    #[cfg(test)]
+    #[cfg(any(clippy, not(debug_assertions)))]
+    pub(super) fn forget_versions(&mut self) {
+        self.version = 0;
+        self.pending.values_mut().for_each(|version| *version = 0);
     }
 
     pub(super) fn counted(&self) -> usize {

@@ -4,6 +4,7 @@
 mod model;
 mod renewals;
 mod restarts;
+mod rounds;
 mod succession;
 mod waits;
 
@@ -12,7 +13,8 @@ use std::format;
 use std::vec::Vec;
 
 use super::counters::Reservation;
-use super::table::{Availability, LockTable, Requester};
+use super::coverage::Requester;
+use super::table::{Availability, LockTable};
 use super::{LockQueue, LockState};
 use crate::api::action::Notice;
 use crate::api::command::Command;
@@ -35,7 +37,11 @@ fn lease_config() -> Config {
 
 /// Returns three voters and one non-voter, after the leader's initial wait for unknown locks has passed.
 fn cluster() -> Lan {
-    let mut lan = Lan::with(4, &lease_config());
+    cluster_with(&lease_config())
+}
+
+fn cluster_with(config: &Config) -> Lan {
+    let mut lan = Lan::with(4, config);
     lan.run(4_000);
     let seat = |id: u64| (NodeId(id), Seat::voter(format!("node-{id}")));
     let roster = Roster { nodes: (1..=3).map(seat).collect(), ..Roster::default() };
@@ -65,7 +71,7 @@ impl Lan {
     }
 
     fn lease_owner(&self) -> u64 {
-        let leads = |(id, node): (&u64, &Node)| node.election().token(self.now).map(|_| *id);
+        let leads = |(id, node): (&u64, &Node)| node.election().elected_token(self.now).map(|_| *id);
         self.nodes.iter().find_map(leads).expect("the cluster has a leader")
     }
 }
@@ -539,6 +545,36 @@ fn renewals_of_ten_thousand_locks_are_batched() {
     assert!(messages <= 99 * 2 * 4 * 5, "{messages}");
 }
 
+/// Lets a majority grant a renewal that covers a request.
+fn acknowledge(table: &mut LockTable, requester: Requester, now: Time) {
+    table.await_round(requester, false);
+    table.coverage.take_covered(table.counters.version(), now);
+    table.counters.take_pending(table.counters.version());
+}
+
+// Rule E38.
+#[test]
+fn grant_counts_from_the_covered_request() {
+    let mut table = LockTable::default();
+    let reservation = Reservation::longest(&lease_config().election);
+    table.begin(LOCK_TOKENS, Some(&LockSummary::default()), &lease_config().election, Time::ZERO);
+    let [covered, later] = [9, 99].map(|sent| Requester { id: NodeId(1), boot: 1, sent });
+    let entry = LockEntry { says: LockOp::Waits, wish: 9, number: 0, age: 0, name: "x" };
+    let now = Time::from_nanos(99);
+
+    table.on_request(covered, entry, reservation, now);
+    table.grant("x", |_| Availability::Healthy, now);
+    acknowledge(&mut table, covered, now);
+    table.await_round(later, false);
+    table.on_request(later, entry, reservation, now);
+
+    assert_eq!(
+        table.grant("x", |_| Availability::Healthy, now).map(|winner| winner.requester),
+        Some(covered)
+    );
+    assert!(table.unclaimed_grants().map(|(requester, _)| requester).eq([covered]));
+}
+
 #[test]
 fn unlock_of_earlier_request_does_not_release_lock() {
     let mut table = LockTable::default();
@@ -554,7 +590,7 @@ fn unlock_of_earlier_request_does_not_release_lock() {
         None,
         "the voters must count the lock first"
     );
-    table.counters.take_pending(1);
+    acknowledge(&mut table, requester, now);
     assert!(table.grant("x", |_| Availability::Healthy, now).is_some());
 
     assert!(table.on_request(requester, entry(LockOp::Nothing, 4), reservation, now).is_none());
@@ -598,7 +634,7 @@ fn new_leader_does_not_assume_a_lock_is_free_after_a_withdrawn_request() {
 
     let now = Time::ZERO + reservation.duration;
     table.grant("x", |_| Availability::Healthy, now);
-    table.counters.take_pending(1);
+    acknowledge(&mut table, Requester { id: NodeId(1), boot: 1, sent: 9 }, now);
     assert!(table.grant("x", |_| Availability::Healthy, now).is_some(), "all former locks have ended");
 }
 

@@ -1,7 +1,6 @@
 //! Runs the program as the tutorial does.
 
 use std::io::{BufRead, BufReader};
-use std::net::UdpSocket;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
@@ -22,6 +21,7 @@ impl Drop for Member {
 
 fn start(index: usize, variables: &[(&str, &str)], orders: Sender<Order>) -> Member {
     let mut command = Command::new(env!("CARGO_BIN_EXE_orders"));
+    command.current_dir(env!("CARGO_TARGET_TMPDIR"));
     let mut child =
         command.env_clear().envs(variables.iter().copied()).stdout(Stdio::piped()).spawn().unwrap();
 
@@ -47,26 +47,8 @@ fn one_member_works_in_development_mode() {
 
 #[test]
 fn a_queue_continues_on_another_member_after_a_graceful_stop() {
-    let addrs = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string());
-    let seeds = addrs.join(",");
-    let common = [
-        ("BRUIT_CLUSTER", "orders"),
-        ("BRUIT_PRESET", "local"),
-        ("BRUIT_VOTERS", "a,b,c"),
-        ("BRUIT_JOIN", &seeds),
-    ];
-
-    // The voters of an earlier run would remember other addresses.
-    let states = concat!(env!("CARGO_TARGET_TMPDIR"), "/orders");
-    _ = std::fs::remove_dir_all(states);
-
     let (sender, orders) = channel();
-    let members = [0, 1, 2].map(|index| {
-        let name = ["a", "b", "c"][index];
-        let state = format!("{states}/{name}");
-        let own = [("BRUIT_NAME", name), ("BRUIT_BIND", &addrs[index]), ("BRUIT_STATE", &state)];
-        start(index, &[&common[..], &own].concat(), sender.clone())
-    });
+    let members = [0, 1, 2].map(|index| start(index, &[("BRUIT_DEV", "3")], sender.clone()));
 
     let (owner, queue, first) = orders.recv_timeout(TIMEOUT).unwrap();
     assert!(Command::new("kill").arg(members[owner].0.id().to_string()).status().unwrap().success());

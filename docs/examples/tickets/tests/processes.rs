@@ -37,7 +37,7 @@ impl Cluster {
             command
                 .arg(clients.to_string())
                 .envs([("BRUIT_CLUSTER", "tickets"), ("BRUIT_NAME", name), ("BRUIT_JOIN", &seeds)])
-                .envs([("BRUIT_VOTERS", "a,b,c"), ("BRUIT_LEASE_TERM", "1s")])
+                .env("BRUIT_VOTERS", "a,b,c")
                 .env("BRUIT_BIND", addr.to_string())
                 .env("BRUIT_STATE", self.dir.join(name))
                 .stdout(Stdio::null());

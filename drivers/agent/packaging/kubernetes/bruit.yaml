@@ -78,8 +78,6 @@ spec:
             - { name: BRUIT_CLUSTER, value: shop }
             - { name: BRUIT_JOIN, value: "bruit-members:7946" }
             - { name: BRUIT_VOTERS, value: "bruit-0,bruit-1,bruit-2" }
-            # A crashed leader is replaced within a second.
-            - { name: BRUIT_LEASE_TERM, value: 1s }
             - { name: BRUIT_STATE, value: /var/lib/bruit/state }
             - { name: BRUIT_CONTROL, value: /run/bruit/agent.sock }
             # Serves /health, /metrics and /leader without authentication. On IPv6, write "[::]:7980".

@@ -18,7 +18,7 @@ pub(crate) fn departed_voters_hint(node: &Node) -> Option<String> {
     } else {
         "have left but still count as voters"
     };
-    let remedy = if node.election().leadership() == Leadership::NoQuorum {
+    let remedy = if node.election().elected() == Leadership::NoQuorum {
         "start the voters again, and use `bruit recover` only if they are permanently lost"
     } else {
         "to remove a voter permanently, run `bruit roster remove`"

@@ -29,6 +29,9 @@ pub(crate) struct AgentArgs {
     /// The agent picks a random cluster name, binds a free loopback port, is named `dev`, and is the only
     /// voter. It keeps no state. Options that connect it to another cluster or to an earlier run are refused.
     ///
+    /// With BRUIT_DEV=3 instead, the programs and agents that start in one directory are the three voters of such a
+    /// cluster. While one of them runs, --dev in that directory joins it without a vote.
+    ///
     /// Until another member joins, routine events are logged only with --json or --log-level debug.
     #[arg(long)]
     pub(crate) dev: bool,

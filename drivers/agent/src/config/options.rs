@@ -4,7 +4,7 @@
 
 use std::error::Error as _;
 
-use bruit::internal::options::{split_pairs, switch, trim_variable};
+use bruit::internal::options::{dev_voters, split_pairs, switch, trim_variable};
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, CommandFactory, ValueHint};
 use toml::de::{DeArray, DeTable, DeValue};
@@ -131,6 +131,9 @@ impl AgentOption {
             return Ok(None);
         }
 
+        if self.name() == "dev" {
+            return Ok(Some(vec![(dev_voters(text).map_err(with_variable)? > 0).to_string()]));
+        }
         if self.is_switch() {
             return Ok(Some(vec![switch(text).map_err(with_variable)?.to_string()]));
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 
-use bruit::internal::options::Spelling;
+use bruit::internal::options::{Spelling, dev_voters};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 
@@ -41,6 +41,8 @@ pub(crate) struct ResolvedOptions {
     /// The values of each option by its long name.
     pub(super) values: BTreeMap<String, (Vec<String>, Source)>,
     pub(crate) spelling: Spelling,
+    /// The number of voters in `BRUIT_DEV`, unless the flag overrides it.
+    pub(crate) dev_voters: usize,
 }
 
 /// An entry of the file that was probably meant as an option.
@@ -110,7 +112,9 @@ pub(crate) fn read(
     }
 
     let cli = Cli::from_arg_matches(&Cli::command().try_get_matches_from(all_args)?)?;
-    Ok((cli, ResolvedOptions { file, values, spelling }))
+    let dev = variables("BRUIT_DEV").filter(|_| matches!(values.get("dev"), Some((_, Source::Variable))));
+    let dev_voters = dev.and_then(|text| dev_voters(text.to_str()?).ok()).unwrap_or(0);
+    Ok((cli, ResolvedOptions { file, values, spelling, dev_voters }))
 }
 
 /// Reads the configuration file, if a flag or a variable names one.

@@ -95,7 +95,7 @@ impl RequestHandler {
         // Without a leader, the list would wait for its timeout.
         let can_list = |node: &Node| {
             node.registers().is_in_use()
-                && matches!(node.election().leadership(), Leading { .. } | Following { .. })
+                && matches!(node.election().elected(), Leading { .. } | Following { .. })
         };
         if !self.bruit.read(can_list) {
             return Vec::new();

@@ -102,7 +102,7 @@ fn voters(roster: &Roster) -> impl Iterator<Item = (&NodeId, &Seat)> {
 
 /// Describes the current leader, or states that there is none.
 pub(crate) fn leader(node: &Node) -> String {
-    match node.election().leadership() {
+    match node.election().elected() {
         Leadership::Following { leader, addr, .. } => {
             format!("the leader is {} at {addr}", node_label(node, leader))
         }
@@ -118,7 +118,7 @@ fn not_leader(node: &Node, now: Time) -> String {
         return format!("no leader; {warning}");
     }
 
-    match (node.election().leadership(), node.missing_votes()) {
+    match (node.election().elected(), node.missing_votes()) {
         (Leadership::Vacant | Leadership::NoQuorum, Some(missing)) => format!(
             "no leader: {}. Only if the missing voters are permanently lost, run `bruit recover`",
             harmless(&missing)

@@ -358,7 +358,7 @@ impl RequestHandler {
 
     fn top(&self) -> TopView {
         let leader = |node: &Node| {
-            let leadership = node.election().leadership();
+            let leadership = node.election().elected();
             if let Leadership::Following { leader, .. } = leadership {
                 return Some(node_label(node, leader));
             }

@@ -32,7 +32,8 @@ impl Identity {
     /// counts as unset, because it usually comes from an unset shell variable.
     pub(crate) fn of(args: &AgentArgs, host: &str) -> Self {
         let explicit = args.name.clone().filter(|name| !name.is_empty());
-        let default = if args.dev { dev::NAME.to_owned() } else { default_name(host, &args.bind) };
+        let dev_name = || dev::Role::get().seat().map_or(dev::NAME, |seat| &seat.name).to_owned();
+        let default = if args.dev { dev_name() } else { default_name(host, &args.bind) };
 
         if let Some(id) = args.id {
             return Self { name: explicit.unwrap_or(default), origin: Origin::Id(id) };

@@ -65,7 +65,7 @@ impl RequestHandler {
             }
         }
 
-        let text = self.bruit.read(|node| match node.election().leadership() {
+        let text = self.bruit.read(|node| match node.election().elected() {
             Leadership::Following { leader, .. } => {
                 format!(
                     "no response from the leader {}: it is unreachable, or runs a release without locks",

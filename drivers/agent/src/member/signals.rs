@@ -102,6 +102,8 @@ pub(crate) enum ShutdownReason {
     Signal(i32),
     /// `bruit leave` has completed, and its response was sent.
     Left,
+    /// All voters of the temporary cluster have ended.
+    ClusterEnded,
     /// The node has stopped by itself, for this reason.
     Stopped(String),
 }

@@ -25,11 +25,11 @@ pub(crate) struct LeaderView {
 
 impl LeaderView {
     pub(crate) fn of(node: &Node, now: Time) -> Self {
-        let leadership = node.election().leadership();
+        let leadership = node.election().elected();
         let leader = if let Leadership::Following { leader, addr, token } = leadership {
             Some((leader, addr, token))
         } else {
-            node.election().token(now).map(|token| (node.id(), node.addr(), token))
+            node.election().elected_token(now).map(|token| (node.id(), node.addr(), token))
         };
 
         // The lease may have expired since the node handled its latest event.

@@ -8,6 +8,7 @@ mod broadcast;
 mod commands;
 mod config;
 mod defaults;
+mod dev;
 mod election;
 mod fast;
 mod health;

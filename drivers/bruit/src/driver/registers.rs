@@ -253,7 +253,7 @@ impl Driver {
         let reported = self.node.registers().state();
         let obstacle =
             reported.filter(|state| !matches!(state, RegisterState::Serving | RegisterState::Unused));
-        match (obstacle, self.node.election().leadership()) {
+        match (obstacle, self.node.election().elected()) {
             (Some(state), _) => state,
             (None, Following { leader, .. }) => RegisterState::LeaderSilent(leader),
             (None, Leading { .. }) => RegisterState::LeaderSilent(self.node.id()),

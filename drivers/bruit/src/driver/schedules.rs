@@ -44,7 +44,7 @@ impl Driver {
         }
         schedules.listed_at = self.node.now();
 
-        if !matches!(self.node.election().leadership(), Leadership::Leading { .. }) {
+        if !matches!(self.node.election().elected(), Leadership::Leading { .. }) {
             schedules.listed.clear();
         } else if self.node.registers().state() == Some(RegisterState::Serving) && !self.is_leaving() {
             self.monitoring.schedules.call =

@@ -542,7 +542,7 @@ fn ignored_clock(wall_nanos: u64) -> Option<String> {
 
 /// Returns a warning if there is no leader while members wait for the confirmation of their rosters.
 pub fn unconfirmed_warning(node: &Node, now: Time) -> Option<String> {
-    if node.election().leadership() != Leadership::Vacant {
+    if node.election().elected() != Leadership::Vacant {
         return None;
     }
 
@@ -607,7 +607,7 @@ fn displaced_remedy(node: &Node, member: NodeId, confirmed: &Roster) -> String {
 
 /// Returns a warning if there is no leader because all candidates have resigned.
 fn no_candidates_warning(node: &Node) -> Option<String> {
-    let is_vacant = matches!(node.election().leadership(), Leadership::Vacant);
+    let is_vacant = matches!(node.election().elected(), Leadership::Vacant);
     let has_elections = node.config().election.mode != ElectionMode::Off;
     let is_running = node.phase() == Phase::Running;
     (is_running && has_elections && is_vacant && !node.election().has_candidate()).then(|| {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bruit_core::limits::ZONE_BYTES_MAX;
@@ -17,8 +18,8 @@ use crate::disk::state::StateDir;
 use crate::driver::Driver;
 use crate::error::{StartError, with_sources};
 use crate::options::{
-    self, AGENT_VARIABLES, Choices, DEV_NAME, FILE_VARIABLE, MEMBER_VARIABLES, Naming, Spelling,
-    TEXT_VARIABLE,
+    self, AGENT_VARIABLES, Choices, DEV_NAME, DevCluster, DevSeat, FILE_VARIABLE, MEMBER_VARIABLES, Naming,
+    Spelling, TEXT_VARIABLE,
 };
 use crate::platform::runtime::Runtime;
 use crate::setup::Setup;
@@ -80,7 +81,8 @@ impl Setup {
         // `BRUIT_DEV` decides which defaults apply, so it is checked before the others.
         let mut spelling = Spelling::default();
         variables.check_spelling("BRUIT_DEV", &mut spelling)?;
-        let is_dev = variables.switch("BRUIT_DEV")?;
+        let dev_voters = variables.parse("BRUIT_DEV", options::dev_voters)?.unwrap_or(0);
+        let is_dev = dev_voters > 0;
         if is_dev {
             variables.use_dev_defaults();
         }
@@ -105,7 +107,43 @@ impl Setup {
         setup.has_gso = !variables.switch("BRUIT_NO_GSO")?;
         setup.is_new_cluster = is_dev;
         setup.keys = variables.keys()?;
+
+        if dev_voters > 1 {
+            setup.take_dev_seat(dev_voters, &variables)?;
+        }
         Ok(setup)
+    }
+
+    /// Makes this member the next free voter of the working directory's temporary cluster.
+    fn take_dev_seat(&mut self, voters: usize, variables: &Variables<'_>) -> Result<(), StartError> {
+        for name in ["BRUIT_NAME", "BRUIT_ID", "BRUIT_BIND"] {
+            if variables.given(name)?.is_some() {
+                return Err(invalid(
+                    name,
+                    format!("BRUIT_DEV={voters} chooses this for each voter; unset it"),
+                ));
+            }
+        }
+        if !self.settings.layers.has_coordination() {
+            return Err(invalid(
+                "BRUIT_DEV",
+                "this program has no coordination layer, so it cannot vote; set it to 1",
+            ));
+        }
+
+        let seat = DevCluster::take_seat(voters).map_err(|reason| invalid("BRUIT_DEV", reason))?;
+        self.settings.config.cluster.clone_from(&seat.cluster.name);
+        self.settings.name.clone_from(&seat.name);
+        self.settings.id = NodeId::from_name(&seat.name);
+        self.settings.state_dir = Some(seat.state_dir.clone());
+
+        self.bind = seat.addr.to_string();
+        self.seeds = seat.cluster.seeds();
+        self.voters = Some(seat.cluster.voters());
+        self.is_new_cluster = seat.is_new;
+        self.env.dev_cluster = Some(seat.cluster.name.clone());
+        self.env.dev_seat = Some(Arc::new(seat));
+        Ok(())
     }
 
     /// Checks that `connect` does not start a new cluster with a flawed list of voters.
@@ -134,6 +172,14 @@ impl Setup {
         // Only the random name makes it safe to skip the start-up waits.
         if self.env.dev_cluster.as_ref().is_some_and(|cluster| *cluster != settings.config.cluster) {
             return Err(invalid("BRUIT_DEV", "the program sets the cluster's name; unset BRUIT_DEV"));
+        }
+
+        let owns = |seat: &Arc<DevSeat>| settings.id == NodeId::from_name(&seat.name);
+        if !self.env.dev_seat.as_ref().is_none_or(owns) {
+            return Err(invalid(
+                "BRUIT_DEV",
+                "the program sets the member's id, so it cannot take a voter's seat",
+            ));
         }
 
         // A recreated container has a new host name, but must remain the member that owns its state directory.

@@ -15,7 +15,7 @@ macro_rules! builder_methods {
         /// | `BRUIT_BIND` | The address to bind | port 7946 on all interfaces |
         /// | `BRUIT_STATE` | The [state directory](Self::state_dir), which voters need | none |
         /// | `BRUIT_KEYRING` | The [key file](Self::keyring) | no encryption |
-        /// | `BRUIT_DEV=1` | Runs a temporary cluster of one member, on loopback | off |
+        /// | `BRUIT_DEV=1` | Runs a temporary cluster of one member, on loopback. With `3`, the processes that start in one directory are its three voters | off |
         ///
         /// The other options of a member work too, such as `BRUIT_PRESET`, `BRUIT_TRANSPORT`, `BRUIT_TAG` and
         /// `BRUIT_KEYRING_TEXT`. The builder's setters override the variables. In a test with

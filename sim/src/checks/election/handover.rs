@@ -63,7 +63,7 @@ impl Handover {
 
         for ((_, name), since) in self.waiting.iter_mut().filter(|((waiter, _), _)| *waiter == index) {
             let knows_successor = matches!(
-                node.election().leadership(),
+                node.election().elected(),
                 Leadership::Leading { token } | Leadership::Following { token, .. } if token != former
             );
             if knows_successor && matches!(node.locks().state(name), Some(LockState::Waiting { .. })) {

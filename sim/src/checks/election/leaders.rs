@@ -106,7 +106,7 @@ impl Leaders {
             return Ok(());
         }
 
-        let token = super::token(node, cx);
+        let token = state.election().token(cx.nodes.local_now(node));
         let notified_token = if let Leadership::Leading { token } = notified { Some(*token) } else { None };
         if notified_token == token {
             return Ok(());

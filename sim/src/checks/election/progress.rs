@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
 use bruit_core::sorted::SortedMap;
 use bruit_core::{Notice, Time};
@@ -107,6 +106,14 @@ impl Check<CheckContext<'_>> for LockProgress {
         if let Some((node, name)) = super::lock_request(event) {
             self.requested.insert((name.clone(), node), cx.at);
         }
+        if let Some((node, token)) = cx.world.elections.change {
+            if token.is_some() {
+                self.leader = Some(node);
+                self.elected = cx.at;
+            } else if self.leader.take_if(|leader| *leader == node).is_some() {
+                fail_if_steady(node, "lease lost without a fault".to_owned())?;
+            }
+        }
 
         match *event {
             Happening::Notice { notice: Notice::Lock { name, state: LockState::Held { .. } }, .. } => {
@@ -114,14 +121,6 @@ impl Check<CheckContext<'_>> for LockProgress {
             }
             Happening::Notice { node, notice: Notice::Lock { name, state: LockState::Lost { .. } } } => {
                 return fail_if_steady(node, format!("lock {name} lost without a fault"));
-            }
-            Happening::Notice { node, notice: Notice::Leadership(Leadership::Leading { .. }) } => {
-                self.leader = Some(node);
-                self.elected = cx.at;
-            }
-            Happening::Notice { node, notice: Notice::Leadership(_) } if self.leader == Some(node) => {
-                self.leader = None;
-                return fail_if_steady(node, "lease lost without a fault".to_owned());
             }
             Happening::Crashed { node } => self.leader = self.leader.filter(|leader| *leader != node),
             Happening::Handled { .. } if cx.at >= self.next_poll => return self.poll(cx),
@@ -133,6 +132,8 @@ impl Check<CheckContext<'_>> for LockProgress {
 
 #[cfg(test)]
 mod tests {
+    use bruit_core::election::Leadership;
+
     use core::time::Duration;
 
     use super::super::fixture::leader;

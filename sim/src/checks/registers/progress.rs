@@ -1,6 +1,5 @@
 //! CR3: in a steady cluster with a leader and a quorum of the replicas, no register request times out.
 
-use bruit_core::election::Leadership;
 use bruit_core::registers::{RegisterError, RegisterState, RequestId};
 use bruit_core::{Answer, Command, Node, NodeId, Notice, Time};
 
@@ -120,9 +119,12 @@ fn are_all_replicas_running(leader: &Node, members: &[Index], cx: &CheckContext<
 
 impl Check<CheckContext<'_>> for RegisterProgress {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
+        if let Some((_, Some(_))) = cx.world.elections.change {
+            self.interrupted_at = cx.at;
+        }
+
         match *event {
-            Happening::Notice { notice: Notice::Leadership(Leadership::Leading { .. }), .. }
-            | Happening::Command { command: Command::RecoverRegisters(_), .. } => self.interrupted_at = cx.at,
+            Happening::Command { command: Command::RecoverRegisters(_), .. } => self.interrupted_at = cx.at,
             Happening::Notice { node, notice: Notice::RegisterState(state) } if token(node, cx).is_some() => {
                 if self.needs_operator {
                     self.interrupted_at = cx.at;

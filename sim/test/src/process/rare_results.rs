@@ -147,7 +147,7 @@ impl RareResults {
 
     fn fail_register_request(&mut self, request: &RegisterRequest, node: &Node) -> Option<Interception> {
         request.validate().ok()?;
-        let leader = match node.election().leadership() {
+        let leader = match node.election().elected() {
             Leadership::Leading { .. } => node.id(),
             Leadership::Following { leader, .. } => leader,
             Leadership::Vacant | Leadership::NoQuorum | _ => return None,

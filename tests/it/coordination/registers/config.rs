@@ -1,7 +1,9 @@
-//! The manual's configuration example and its semaphore, under faults.
+//! The manual's configuration example, its semaphore and its long lease, under faults.
 
 #[path = "../../../../docs/examples/config.rs"]
 mod example;
+#[path = "../../../../docs/examples/long_lease.rs"]
+mod long_lease;
 #[path = "../../../../docs/examples/semaphore.rs"]
 mod semaphore;
 
@@ -115,4 +117,74 @@ fn semaphore_admits_as_many_members_as_it_has_permits() {
             (jobs.most_running, jobs.finished.len()) == (PERMITS, 4)
         })
         .run();
+}
+
+const LEASE_TTL: core::time::Duration = secs(60);
+
+#[derive(Debug, Default)]
+struct Primaries {
+    /// The number of holders so far, and the steps that one of them has taken after its successor's first.
+    turns: usize,
+    late_steps: usize,
+    steps: u64,
+    steps_without_registers: usize,
+}
+
+async fn serve_as_primary(primaries: Fake<Primaries>) -> Result<(), Box<dyn Error>> {
+    let bruit = Builder::from_env()?.connect().await?;
+    loop {
+        let mut lease = long_lease::Lease::acquire(&bruit, "primary", LEASE_TTL).await?;
+        primaries.get().turns += 1;
+        let turn = primaries.get().turns;
+
+        for _ in 0..10 {
+            let has_failed = lease.renew().await.is_err();
+            if !lease.is_held() {
+                break;
+            }
+
+            let is_late = primaries.get().turns != turn;
+            primaries.get().late_steps += usize::from(is_late);
+            primaries.get().steps_without_registers += usize::from(has_failed);
+            primaries.get().steps += 1;
+            _ = bruit
+                .registers()
+                .write([lease.fence(), bruit::data::Write::put("turn", turn.to_string())])
+                .await;
+            sleep(secs(2)).await;
+        }
+
+        _ = lease.release().await;
+        sleep(secs(2)).await;
+    }
+}
+
+/// Returns the number of steps that holders have taken although the registers were unavailable.
+fn check_long_lease(seeds: Range<u64>) -> usize {
+    let outages = std::sync::Arc::new(core::sync::atomic::AtomicUsize::new(0));
+    let counted = std::sync::Arc::clone(&outages);
+    check(Fake::<Primaries>::default, |_, primaries| serve_as_primary(primaries))
+        .nodes(3..=4)
+        .seeds(seeds)
+        .without_aimed_runs()
+        .always("no holder works after its successor", |run| run.state().get().late_steps == 0)
+        .finally("the lease is held", move |run| {
+            counted
+                .fetch_add(run.state().get().steps_without_registers, core::sync::atomic::Ordering::Relaxed);
+            run.state().get().steps > 0
+        })
+        .run();
+    outages.load(core::sync::atomic::Ordering::Relaxed)
+}
+
+#[test]
+fn long_lease_has_one_holder() {
+    check_long_lease(0..2);
+}
+
+#[test]
+#[cfg(any(clippy, not(debug_assertions)))]
+#[ignore = "long"]
+fn long_lease_has_one_holder_and_outlasts_outages_in_100_seeds() {
+    assert!(check_long_lease(0..100) > 0, "a holder has worked through an outage");
 }

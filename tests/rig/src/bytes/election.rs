@@ -184,7 +184,7 @@ impl Voter {
             self.dispatch(Event::Stored { slot: Slot::Ballot, serial });
         }
 
-        if self.node.election().token(self.now).is_some() {
+        if self.node.election().elected_token(self.now).is_some() {
             assert!(!self.votes.is_empty(), "the voter leads without a peer's vote");
         }
     }

@@ -76,7 +76,7 @@ impl LockCluster {
         let roster = RosterChange::Replace(Roster { nodes, ..Roster::default() });
         group.dispatch(Event::Command(Command::ChangeRoster(roster)), true);
 
-        while group.node.election().token(group.now).is_none() {
+        while group.node.election().elected_token(group.now).is_none() {
             group.run(Duration::from_millis(500));
         }
         group
@@ -136,7 +136,7 @@ impl LockCluster {
             None if request.is_wanted => (LockOp::Waits, 0),
             _ => (LockOp::Nothing, 0),
         };
-        let Some(lease) = self.node.election().token(self.now) else { return };
+        let Some(lease) = self.node.election().elected_token(self.now) else { return };
 
         let mut entries = Vec::new();
         let mut body = Vec::new();

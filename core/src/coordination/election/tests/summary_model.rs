@@ -209,8 +209,8 @@ impl World {
         }
 
         let vote = vote?;
-        let trailer = voter.summary_store.trailer(vote_request.step, vote.granted, now).unwrap_or_default();
-        leader.publisher.on_cookie(id(to), trailer.cookie);
+        let trailer = voter.summary_store.trailer_of(vote_request.step, Duration::ZERO);
+        leader.publisher.on_vote(id(to), trailer);
 
         let sent = leader.proposer.request(vote.ticket)?.sent;
         if matches!(leader.proposer.stage, Stage::Prepare(_)) && vote.granted {

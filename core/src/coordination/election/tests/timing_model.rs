@@ -1,12 +1,13 @@
 //! An exhaustive check of the rules that depend on time, in combination: terms (rule E26), lapsing promises
-//! (rule E29), ageing summaries (rule E30) and final summaries (rule E37).
+//! (rule E29), ageing summaries (rule E30), final summaries (rule E37) and whole leases (rule E39).
 //!
 //! It complements `summary_model`, which has roster changes but coarse time. Here a lease has three ticks,
 //! time can pass between any two steps, and elections overlap with each other and with the running lease.
 //!
 //! - There are three voters. Node 0 leads at first, and each of the others may stand once.
 //! - A request reaches its sender and at most one other voter. Some requests also arrive late, or again.
-//! - There is one lock. While it is held, every leader renews it for as long as it leads.
+//! - There is one lock. While it is held, every leader renews it for as long as it leads. With exact summaries,
+//!   it does so only with a round (rule E38).
 
 use core::time::Duration;
 use std::vec::Vec;
@@ -17,9 +18,11 @@ use crate::base::id::NodeId;
 use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
 use crate::coordination::election::acceptor::{Acceptor, GrantTimes, Owner, Vote, VoteRequest};
+use crate::coordination::election::encoding::Report;
 use crate::coordination::election::proposer::{Progress, Proposer, Stage};
 use crate::coordination::election::succession::Succession;
 use crate::coordination::election::summary::{Inherited, Promises, SummaryPublisher, SummaryStore};
+use crate::coordination::election::whole_lease::{Takeover, WholeLeases};
 use crate::wire::{LeaseTrailer, LockSummary, Step};
 
 const TICK: Duration = Duration::from_secs(1);
@@ -42,12 +45,14 @@ struct World {
     /// both delays are one lease.
     promise_expires_after: Duration,
     summary_ages_after: Duration,
+    is_exact: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Node {
     acceptor: Acceptor,
     summary_store: SummaryStore,
+    whole_leases: WholeLeases,
     candidate: Option<Candidate>,
     has_campaigned: bool,
 }
@@ -57,6 +62,7 @@ struct Candidate {
     proposer: Proposer,
     promises: Promises,
     succession: Succession,
+    takeover: Takeover,
     publisher: SummaryPublisher,
     /// The next step of the election, which has not reached a voter yet.
     next: Option<VoteRequest>,
@@ -82,6 +88,9 @@ struct State {
     is_held: bool,
     /// The latest time at which a leader could renew the lock.
     led_until: Time,
+    is_exact: bool,
+    /// When the whole lease of each node ends, unless it has released that lease or restarted.
+    whole_lease_ends: [Time; 3],
     latest_token: u64,
     /// Whether a successor of node 0 has granted or renewed the lock.
     has_successor_granted: bool,
@@ -95,6 +104,7 @@ enum Outcome {
     LockOmitted,
     AgeOverstated,
     TokenFell,
+    EarlyTakeover,
     Aged,
     Lapsed,
 }
@@ -140,7 +150,7 @@ impl World {
     fn deliver(&self, state: &mut State, request: &Request, to: usize) -> Option<()> {
         let Request { from, vote_request, .. } = *request;
         let now = state.now;
-        let Node { acceptor, summary_store, .. } = &mut state.nodes[to];
+        let Node { acceptor, summary_store, whole_leases, .. } = &mut state.nodes[to];
 
         let times =
             GrantTimes { term: vote_request.term.unwrap_or(LEASE), whole: self.promise_expires_after };
@@ -157,16 +167,14 @@ impl World {
             vote_request,
             is_granted || now < acceptor.abstains_until,
             trailer,
-            now + self.summary_ages_after,
+            now,
         );
+        whole_leases.on_request(owner(from), vote_request, is_granted, now + LEASE);
 
+        let age = summary_store.age(self.summary_ages_after, now);
+        let report = whole_leases.report(summary_store.lease_name(), now);
         let summary_store = summary_store.clone();
-        state.on_vote(
-            from,
-            to,
-            vote?,
-            summary_store.trailer(vote_request.step, is_granted, now).unwrap_or_default(),
-        )
+        state.on_vote(from, to, vote?, summary_store.trailer_of(vote_request.step, age), report)
     }
 
     fn apply(&self, state: &mut State, action: Action) -> Option<()> {
@@ -175,7 +183,7 @@ impl World {
             Action::Tick => {
                 state.budget.ticks = state.budget.ticks.checked_sub(1)?;
                 state.now = now + TICK;
-                if state.nodes.iter().any(|node| node.leads(now)) {
+                if !self.is_exact && state.nodes.iter().any(|node| node.leads(now)) {
                     state.led_until = state.now;
                 }
             }
@@ -186,6 +194,7 @@ impl World {
             }
             Action::Release { node, to } => {
                 let vote_request = state.nodes[node].candidate.as_mut()?.proposer.stop()?;
+                state.whole_lease_ends[node] = now;
                 self.send(state, node, vote_request, to)?;
             }
             Action::Campaign { node, round, to } => {
@@ -207,6 +216,7 @@ impl World {
                 let node = &mut state.nodes[node];
                 node.acceptor = Acceptor::new(node.acceptor.promised + 1, now + LEASE);
                 node.summary_store.reset();
+                node.whole_leases = WholeLeases::default();
                 node.candidate = None;
             }
         }
@@ -217,14 +227,21 @@ impl World {
     /// voter 2 has promised a later round to a losing candidate.
     fn start(&self, counts_lock: bool, is_contested: bool) -> Option<State> {
         let acceptor = Acceptor::new(0, Time::ZERO);
-        let node =
-            Node { acceptor, summary_store: SummaryStore::new(0), candidate: None, has_campaigned: false };
+        let node = Node {
+            acceptor,
+            summary_store: SummaryStore::new(0),
+            whole_leases: WholeLeases::default(),
+            candidate: None,
+            has_campaigned: false,
+        };
         let mut state = State {
             now: Time::ZERO,
             nodes: [node.clone(), node.clone(), node],
             sent: Vec::new(),
             is_held: false,
             led_until: Time::ZERO,
+            is_exact: self.is_exact,
+            whole_lease_ends: [Time::ZERO; 3],
             latest_token: 0,
             has_successor_granted: false,
             budget: Budget { elections: 2, renewals: 3, ..self.budget },
@@ -259,6 +276,7 @@ impl State {
             proposer,
             promises: Promises::default(),
             succession: Succession::default(),
+            takeover: Takeover::default(),
             publisher: SummaryPublisher::default(),
             next: None,
             counts_lock: false,
@@ -277,6 +295,9 @@ impl State {
         self.is_held &= counts_lock;
 
         let mut summary = LockSummary::default();
+        if self.is_exact {
+            summary.make_exact();
+        }
         if counts_lock {
             summary.add(0, 1, 4);
         }
@@ -286,14 +307,22 @@ impl State {
     }
 
     /// Lets a candidate handle a vote, as `requests.rs` does.
-    fn on_vote(&mut self, node: usize, voter: usize, vote: Vote, trailer: LeaseTrailer<'_>) -> Option<()> {
+    fn on_vote(
+        &mut self,
+        node: usize,
+        voter: usize,
+        vote: Vote,
+        trailer: LeaseTrailer<'_>,
+        report: Report,
+    ) -> Option<()> {
         let candidate = self.nodes[node].candidate.as_mut()?;
-        candidate.publisher.on_cookie(owner(voter).id, trailer.cookie);
+        candidate.publisher.on_vote(owner(voter).id, trailer);
 
         let Proposer { stage, round, .. } = candidate.proposer;
         let sent = candidate.proposer.request(vote.ticket)?.sent;
         if matches!(stage, Stage::Prepare(_)) && vote.granted {
             candidate.promises.add(vote.ticket, sent, trailer);
+            candidate.takeover.on_vote(report, self.now);
         } else if matches!(stage, Stage::Propose(_)) && vote.granted {
             candidate.succession.on_vote(vote.ticket, trailer);
         }
@@ -301,15 +330,25 @@ impl State {
         match candidate.proposer.on_vote(owner(voter).id, vote, 2, LEASE, self.now) {
             Progress::None => {}
             Progress::Send(vote_request) => candidate.next = Some(vote_request),
-            Progress::Won { .. } if matches!(stage, Stage::Propose(_)) => {
+            Progress::Won { sent, .. } if matches!(stage, Stage::Propose(_)) => {
                 let inherited = core::mem::take(&mut candidate.promises).take(LEASE, self.now);
                 let succession = core::mem::take(&mut candidate.succession);
-                self.outcome =
-                    self.check_succession(node, succession).or(self.check_election(round, inherited));
+                let begins_at = core::mem::take(&mut candidate.takeover).begins_at().max(self.now);
+                let is_early = self.whole_lease_ends.iter().any(|end| begins_at < *end);
+
+                self.outcome = is_early
+                    .then_some(Outcome::EarlyTakeover)
+                    .or(self.check_succession(node, succession))
+                    .or(self.check_election(round, inherited));
                 self.latest_token = round;
-                self.led_until = self.now;
+                self.whole_lease_ends[node] = sent + LEASE;
+                if !self.is_exact {
+                    self.led_until = self.now;
+                }
             }
             Progress::Won { sent, .. } => {
+                self.whole_lease_ends[node] = sent + LEASE;
+                self.led_until = self.led_until.max(sent);
                 candidate.publisher.on_granted(vote.ticket, sent, LEASE, self.now);
                 let grants = candidate.counts_lock && candidate.publisher.acknowledged() == candidate.version;
                 self.is_held |= grants;
@@ -348,6 +387,7 @@ impl State {
     /// Discards irrelevant state, so that equivalent states compare equal.
     fn normalize(&mut self) {
         let now = self.now;
+        self.whole_lease_ends = self.whole_lease_ends.map(|end| end.max(now));
         for Node { acceptor, candidate, .. } in &mut self.nodes {
             acceptor.grant.take_if(|grant| grant.until <= now);
             acceptor.promise_expires_at = acceptor.promise_expires_at.max(now);
@@ -449,6 +489,9 @@ impl Model for World {
             Property::always("age is not overstated", |_, state: &State| {
                 state.outcome != Some(Outcome::AgeOverstated)
             }),
+            Property::always("applications outwait whole leases", |_, state: &State| {
+                state.outcome != Some(Outcome::EarlyTakeover)
+            }),
             Property::sometimes("a summary ages", |_, state: &State| state.outcome == Some(Outcome::Aged)),
             Property::sometimes("a promise lapses", |_, state: &State| {
                 state.outcome == Some(Outcome::Lapsed)
@@ -462,6 +505,7 @@ const fn world([ticks, renewals, late_deliveries, restarts, elections]: [u8; 5])
         budget: Budget { ticks, renewals, late_deliveries, restarts, elections },
         promise_expires_after: LEASE,
         summary_ages_after: LEASE,
+        is_exact: false,
     }
 }
 
@@ -477,6 +521,15 @@ fn explore(world: World) -> impl Checker<World> {
 fn new_leader_inherits_a_held_lock_regardless_of_election_timing() {
     for budget in [[5, 3, 0, 0, 1], [4, 1, 1, 0, 1], [5, 2, 0, 1, 1], [4, 2, 0, 0, 2]] {
         explore(world(budget)).assert_properties();
+    }
+}
+
+// Rules E30, E38 and E39.
+#[test]
+#[ignore = "long"]
+fn exact_summary_ages_from_the_last_round_regardless_of_election_timing() {
+    for budget in [[4, 2, 0, 0, 1], [4, 1, 1, 0, 1], [4, 1, 0, 1, 1], [4, 1, 0, 0, 2]] {
+        explore(World { is_exact: true, ..world(budget) }).assert_properties();
     }
 }
 

@@ -79,6 +79,7 @@ impl Process {
     /// Calls the voter, and queues its writes.
     fn call<R>(&mut self, now: Time, call: impl FnOnce(&mut Voter, Env<'_>, &mut Outbox) -> R) -> R {
         let env = Env {
+            first_roster_delay: Duration::ZERO,
             now,
             wall_clock: WALL_CLOCK,
             settings: &self.settings,
@@ -334,8 +335,7 @@ impl World {
         let Some(process) = process else { return };
 
         let summary = LockSummary::default().encode();
-        let cookie =
-            process.voter.summary_store().trailer(step, true, now).map_or(0, |trailer| trailer.cookie);
+        let cookie = process.voter.summary_store().trailer().cookie;
         let trailer = LeaseTrailer { cookie, summary: &summary };
         let outcome = process.call(now, |voter, env, out| voter.on_request(request, trailer, env, out));
 

@@ -5,6 +5,7 @@
 //!   immediately.
 //! - A successor inherits no summary, the acknowledged one, the latest one, or its maximum with older ones.
 //!   The model in `election/tests/summary_model.rs` checks that the voters never report less.
+//! - It counts the reservations from the last round, and a leader confirms only what a round has covered (rule E38).
 //! - A leader that resigns first applies further unlocks, but grants and confirms nothing (rule E35).
 //! - A former leader computes its final summary at any later time, and may repeat its grants (rule E37).
 
@@ -21,8 +22,9 @@ use crate::base::limits::LOCK_TOKENS;
 use crate::base::time::Time;
 use crate::coordination::locks::client::{LockRequest, ResponseOutcome};
 use crate::coordination::locks::counters::Reservation;
-use crate::coordination::locks::table::{Availability, LockTable, Requester};
-use crate::wire::{LockEntry, LockOp, LockSummary};
+use crate::coordination::locks::coverage::Requester;
+use crate::coordination::locks::table::{Availability, LockTable};
+use crate::wire::{LockEntries, LockEntry, LockOp, LockSummary};
 
 const LEASE: Duration = Duration::from_secs(12);
 /// `LONG_TTL` is the default TTL. `SHORT_TTL` is the longest TTL that the leader reserves for only one lease.
@@ -61,6 +63,8 @@ struct World {
     /// How many times the leader repeats a grant that the requester has not acknowledged. With 0, it never
     /// repeats a grant.
     grant_repeats: u8,
+    /// Whether a confirmation waits for a round, as in the correct protocol.
+    awaits_rounds: bool,
 }
 
 /// A request to the leader of `lease`, or a response if `lease` is 0.
@@ -70,6 +74,7 @@ struct Message {
     lease: u64,
     sent: Time,
     ttl: Duration,
+    is_released: bool,
     /// The `says`, `wish` and `number` fields of a [`LockEntry`].
     entry: (u8, u64, u64),
 }
@@ -97,8 +102,10 @@ struct State {
     inherited: Option<LockSummary>,
     /// The summary that a majority has acknowledged.
     acknowledged: Option<LockSummary>,
-    /// The latest summary, with its version.
-    latest: Option<(u64, LockSummary)>,
+    /// When the voters received that summary.
+    acknowledged_at: Time,
+    /// The latest summary, and when it was made.
+    latest: Option<(Time, LockSummary)>,
     requests: [Option<LockRequest>; 3],
     last_request: [Time; 3],
     /// The time until which each member may work, including its grace period.
@@ -158,12 +165,13 @@ impl World {
         let lease = state.table.lease;
         let sent = state.now;
         let ttl = request.entry_ttl();
-        self.send(state, Message { member, lease, sent, ttl, entry });
+        let is_released = request.terms(state.now).is_released;
+        self.send(state, Message { member, lease, sent, ttl, is_released, entry });
     }
 
     /// Sends a response, and checks that the reservation covers the TTL and the grace period. Both count from
     /// the request's send time.
-    fn respond(&self, state: &mut State, requester: Requester, entry: LockEntry<'_>) {
+    fn respond(&self, state: &mut State, requester: Requester, entry: LockEntry<'_>, is_deferred: bool) {
         let member = member_of(requester);
         let sent = Time::from_nanos(requester.sent);
         let entry = state.table.response(requester, entry);
@@ -175,27 +183,50 @@ impl World {
             state.observations.insert(Observation::ShortReservation);
         }
 
-        self.send(state, Message { member, lease: 0, sent, ttl: LONG_TTL, entry: fields(entry) });
+        if is_deferred && entry.says == LockOp::Holds {
+            let mut encoded = Vec::new();
+            entry.put(&mut encoded);
+            return state.table.coverage.defer(vec![encoded]);
+        }
+        self.send_response(state, requester, entry);
+    }
+
+    fn send_response(&self, state: &mut State, requester: Requester, entry: LockEntry<'_>) {
+        let (member, sent) = (member_of(requester), Time::from_nanos(requester.sent));
+        self.send(
+            state,
+            Message { member, lease: 0, sent, ttl: LONG_TTL, is_released: false, entry: fields(entry) },
+        );
     }
 
     fn respond_to_queued(&self, state: &mut State, name: &str, (requester, wish): (Requester, u64)) {
-        self.respond(state, requester, LockEntry { says: LockOp::Waits, wish, number: 0, age: 0, name });
+        self.respond(
+            state,
+            requester,
+            LockEntry { says: LockOp::Waits, wish, number: 0, age: 0, name },
+            false,
+        );
     }
 
     fn grant(&self, state: &mut State, name: &str) {
-        let availability = if state.is_closing { Availability::Absent } else { Availability::Healthy };
-        let winner = state.table.grant(name, |_| availability, state.now);
+        self.grant_except(state, name, None);
+    }
 
-        if let Some(winner) = winner {
-            if state.table.lease > LOCK_TOKENS && state.now == state.leads_since {
-                state.observations.insert(Observation::EarlyGrant);
-            }
+    /// Grants a lock, and responds to the winner unless that is `sender`.
+    fn grant_except(&self, state: &mut State, name: &str, sender: Option<NodeId>) {
+        let availability = if state.is_closing { Availability::Absent } else { Availability::Healthy };
+        let Some(winner) = state.table.grant(name, |_| availability, state.now) else { return };
+
+        if state.table.lease > LOCK_TOKENS && state.now == state.leads_since {
+            state.observations.insert(Observation::EarlyGrant);
+        }
+        if Some(winner.requester.id) != sender {
             self.respond_to_queued(state, name, (winner.requester, winner.requested_at));
         }
     }
 
     fn deliver(&self, state: &mut State, message: Message) {
-        let Message { member, lease, sent, ttl, entry: (says, wish, number) } = message;
+        let Message { member, lease, sent, ttl, is_released, entry: (says, wish, number) } = message;
         let says = [LockOp::Nothing, LockOp::Waits, LockOp::Holds][usize::from(says)];
         let entry = LockEntry { says, wish, number, age: 0, name: self.members[member].name };
         if lease == 0 {
@@ -204,11 +235,19 @@ impl World {
 
         let requester = Requester { id: NodeId(member as u64 + 1), boot: 7, sent: sent.as_nanos() };
         let reservation = Reservation::for_ttl(ttl, &SETTINGS);
-        if state.table.on_request(requester, entry, reservation, state.now).is_some() {
-            self.grant(state, entry.name);
-            if says == LockOp::Nothing || !state.is_closing && !state.table.counters.is_pending(entry.name) {
-                self.respond(state, requester, entry);
-            }
+        if says != LockOp::Nothing && !is_released {
+            state.table.await_round(requester, false);
+        }
+        if state.table.on_request(requester, entry, reservation, state.now).is_none() {
+            return;
+        }
+
+        // The response to this request replaces a grant to its sender.
+        self.grant_except(state, entry.name, Some(requester.id));
+        let is_pending = state.table.response(requester, entry).says == LockOp::Waits
+            && state.table.counters.is_pending(entry.name);
+        if says == LockOp::Nothing || !state.is_closing && !is_pending {
+            self.respond(state, requester, entry, self.awaits_rounds && !is_released);
         }
     }
 
@@ -260,13 +299,25 @@ impl World {
     }
 
     fn acknowledge(&self, state: &mut State) {
-        let Some((version, summary)) = state.latest.clone().filter(|_| !state.is_closing) else { return };
+        let Some((_, summary)) = state.latest.clone().filter(|_| !state.is_closing) else { return };
         state.acknowledged = Some(summary);
+        state.acknowledged_at = state.now;
+
+        let version = state.table.counters.version();
+        for request in state.table.coverage.take_covered(version, state.now) {
+            for entry in request.confirmations.iter().flat_map(|encoded| LockEntries::of(encoded).iter()) {
+                self.send_response(state, request.requester, entry);
+            }
+        }
         for name in state.table.counters.take_pending(version) {
+            let waiters: Vec<_> = state.table.waiters(&name).collect();
             self.grant(state, &name);
-            let queue: Vec<_> = state.table.queued(&name).collect();
-            for queued in queue {
-                self.respond_to_queued(state, &name, queued);
+            for waiter in waiters {
+                if state.table.waiters(&name).any(|still| still == waiter)
+                    && !state.table.counters.is_pending(&name)
+                {
+                    self.respond_to_queued(state, &name, waiter);
+                }
             }
         }
     }
@@ -288,8 +339,7 @@ impl World {
             }
         }
 
-        state.table.forget_withdrawals(state.now);
-        state.table.counters.expire(state.now);
+        state.table.forget_expired(state.now);
         for name in state.table.names_to_sweep(state.now) {
             self.grant(state, &name);
         }
@@ -315,9 +365,10 @@ impl World {
             Step::Tick => self.tick(state),
         }
 
-        if let Some(latest) = state.table.counters.take_summary(&SETTINGS, state.now) {
-            state.latest = Some(latest);
+        if let Some((_, latest)) = state.table.counters.take_summary(&SETTINGS, state.now) {
+            state.latest = Some((state.now, latest));
         }
+        state.table.forget_versions();
 
         // Request and response times only schedule retransmissions, so they are cleared to merge states.
         for request in state.requests.iter_mut().flatten() {
@@ -333,14 +384,23 @@ impl State {
         for (requester, grant) in self.table.unclaimed_grants() {
             let member = member_of(requester);
             let sent = Time::from_nanos(requester.sent);
-            self.delayed.insert(Message { member, lease: 0, sent, ttl: LONG_TTL, entry: fields(grant) });
+            self.delayed.insert(Message {
+                member,
+                lease: 0,
+                sent,
+                ttl: LONG_TTL,
+                is_released: false,
+                entry: fields(grant),
+            });
         }
         self.former_table = Some(self.table.clone());
     }
 
     fn fail_over(&mut self, inheritance: Inheritance) {
         let acknowledged = self.acknowledged.take();
-        let latest = self.latest.take().map(|(_, summary)| summary);
+        let (made_at, latest) = self.latest.take().unzip();
+        let is_latest = inheritance != Inheritance::Acknowledged;
+        let received_at = self.acknowledged_at.max(made_at.filter(|_| is_latest).unwrap_or_default());
         self.inherited = match inheritance {
             Inheritance::Nothing => None,
             Inheritance::Acknowledged => acknowledged,
@@ -356,6 +416,7 @@ impl State {
         self.is_closing = false;
         self.leads_since = self.now;
         self.table.begin(self.table.lease + LOCK_TOKENS, self.inherited.as_ref(), &SETTINGS, self.now);
+        self.table.counters.shorten_inherited(self.now.since(received_at), self.now);
         self.delayed.retain(|message| message.lease == 0);
     }
 }
@@ -378,6 +439,7 @@ impl Model for World {
             leads_since: Time::ZERO,
             inherited: None,
             acknowledged: None,
+            acknowledged_at: Time::ZERO,
             latest: None,
             requests: [None; 3],
             last_request: [Time::ZERO; 3],
@@ -452,6 +514,7 @@ impl Model for World {
         if state.budget.successors == 0 {
             state.inherited = None;
             state.acknowledged = None;
+            state.acknowledged_at = Time::ZERO;
         }
         state.delay_after.is_none().then_some(state)
     }
@@ -486,7 +549,14 @@ impl Model for World {
 fn check(members: &'static [Member], budget: [u8; 5], grant_repeats: u8) {
     let [commands, repeats, delays, successors, ticks] = budget;
     let budget = Budget { commands, repeats, delays, successors, ticks };
-    search(World { members, budget, has_hand_overs: false, has_final_summaries: false, grant_repeats });
+    search(World {
+        members,
+        budget,
+        has_hand_overs: false,
+        has_final_summaries: false,
+        grant_repeats,
+        awaits_rounds: true,
+    });
 }
 
 fn search(world: World) {
@@ -537,6 +607,27 @@ fn lock_is_exclusive_with_mixed_ttls() {
     check(MEMBERS, [2, 1, 1, 2, 2], 8);
 }
 
+// Rule E38.
+#[test]
+#[ignore = "long"]
+fn model_finds_two_holders_if_a_confirmation_needs_no_round() {
+    const MEMBERS: &[Member] = &[holder("x", SHORT_TTL), waiter("x", SHORT_TTL)];
+    const LONG: &[Member] = &[holder("x", LONG_TTL), waiter("x", LONG_TTL)];
+    let budget = Budget { commands: 1, repeats: 1, delays: 0, successors: 1, ticks: 5 };
+    let world = |members, awaits_rounds| World {
+        members,
+        budget,
+        has_hand_overs: false,
+        has_final_summaries: false,
+        grant_repeats: 8,
+        awaits_rounds,
+    };
+
+    search(world(MEMBERS, true));
+    search(world(LONG, true));
+    world(LONG, false).checker().spawn_bfs().join().assert_any_discovery("one member works under a name");
+}
+
 // Rule E35.
 #[test]
 #[ignore = "long"]
@@ -549,6 +640,7 @@ fn locks_stay_exclusive_if_a_resigned_leader_applies_unlocks() {
         has_hand_overs: true,
         has_final_summaries: false,
         grant_repeats: 8,
+        awaits_rounds: true,
     });
 }
 
@@ -565,6 +657,7 @@ fn locks_stay_exclusive_with_final_summaries_and_repeated_grants() {
             has_hand_overs: false,
             has_final_summaries: true,
             grant_repeats: 8,
+            awaits_rounds: true,
         });
     }
 }

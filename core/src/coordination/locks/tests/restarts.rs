@@ -244,7 +244,7 @@ fn resumed_voter_grants_no_renewal_before_its_saved_votes_are_outdated() {
 // Rules E25 and E30.
 #[test]
 fn known_length_of_a_sole_voters_stop_counts_towards_the_expiry_of_held_locks() {
-    for (stopped_for, wait) in [(0, LONG_WAIT_MS..23_000), (15, 8_000..13_000)] {
+    for (stopped_for, wait) in [(0, LONG_WAIT_MS..23_000), (15, 5_400..6_000)] {
         let mut lan = Lan::with_disks();
         for id in [1, WORKER] {
             lan.start(boot(id, 1), &config());

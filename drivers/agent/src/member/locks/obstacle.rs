@@ -69,7 +69,7 @@ impl Obstacle {
             return Self::new(Kind::Held, "another client of this agent holds it");
         }
 
-        let leader = match node.election().leadership() {
+        let leader = match node.election().elected() {
             Leadership::Leading { .. } => node_label(node, node.id()),
             Leadership::Following { leader, .. } => node_label(node, leader),
             Leadership::Vacant => return Self::no_leader(node, now),
@@ -113,7 +113,7 @@ impl Obstacle {
 
         // Only the leader knows how long it waits, because it may have seen a longer lease than this member has.
         let usual = node.locks().failover_wait(now);
-        match wait.filter(|_| node.election().token(now).is_some()) {
+        match wait.filter(|_| node.election().elected_token(now).is_some()) {
             Some(wait) => Self::new(Kind::Unknown, reason).with_time(", for at most", wait.remaining),
             None if usual.is_zero() => Self::new(
                 Kind::Unknown,

@@ -9,7 +9,7 @@ use crate::base::text::{harmless, node_label};
 
 /// Returns the leader that this member knows.
 pub fn leader(node: &Node) -> Option<NodeId> {
-    let leadership = node.election().leadership();
+    let leadership = node.election().elected();
     if let Leadership::Following { leader, .. } = leadership {
         return Some(leader);
     }

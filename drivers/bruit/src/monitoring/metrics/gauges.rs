@@ -24,7 +24,7 @@ pub(super) fn all(node: &Node, now: Time, warnings: &[HealthWarning]) -> Vec<Met
 }
 
 fn lease_term_gauge(node: &Node, now: Time) -> Metric {
-    let term = node.election().token(now).and(node.election().lease_term());
+    let term = node.election().elected_token(now).and(node.election().lease_term());
     Metric::new(
         "lease_term_ms",
         term.map_or(0, |term| u64::try_from(term.as_millis()).unwrap_or(u64::MAX)),
@@ -54,10 +54,10 @@ fn coordination_gauges(node: &Node, now: Time, warnings: &[HealthWarning]) -> [M
     let awaits_voters = warnings.iter().any(|warning| warning.id == WarningId::NoVotersYet);
     let has_quorum = node.quorum().quorum_state() == QuorumState::Up && !awaits_voters;
 
-    // Use `token(now)`, because only that method detects a lease or lock that has expired since the node's
+    // Pass `now`, because only those methods detect a lease or lock that has expired since the node's
     // latest event.
-    let is_leader = node.election().token(now).is_some();
-    let has_leader = is_leader || matches!(node.election().leadership(), Leadership::Following { .. });
+    let is_leader = node.election().elected_token(now).is_some();
+    let has_leader = is_leader || matches!(node.election().elected(), Leadership::Following { .. });
     let locks = node.locks();
     let held = locks.own().filter(|(name, _)| locks.token(name, now).is_some()).count();
     let waiting = locks.own().filter(|(_, state)| matches!(state, LockState::Waiting { .. })).count();
