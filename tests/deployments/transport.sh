@@ -19,7 +19,7 @@ if [ -z "${TRANSPORT_CHECK:-}" ]; then
     exit $status
 fi
 
-binary=$1 manual=$(realpath "$(dirname "$0")/../docs/tcp-and-tls.md")
+binary=$1 manual=$(realpath "$(dirname "$0")/../../docs/tcp-and-tls.md")
 mount -t tmpfs none /run
 cd /run
 ip link add bridge type bridge

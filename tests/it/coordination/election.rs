@@ -362,7 +362,9 @@ fn fail_over_with_drift(
     factor: i32,
     select_checks: fn(Checks) -> Checks,
 ) -> Result<(Lan, u32), Violation> {
-    let config = config(ElectionMode::Lease);
+    // By default, the successor's application waits for longer than such a drift can add to the term.
+    let mut config = config(ElectionMode::Lease);
+    config.election.lease_term = Some(config.election.lease);
     let checks = select_checks(Checks::new(&config, ROUND_TRIP, DECLARED_LOSS_PPM));
     let node_config = config.clone();
     let mut lan = Lan::with_checks(seed, &config, move |_| node_config.clone(), checks)?;

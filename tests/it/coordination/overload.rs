@@ -119,10 +119,16 @@ impl Voters {
         Self::with_seed(1, shards)
     }
 
+    /// The leader renews for whole leases, because a sudden delay of a second ends the default term.
+    fn with_seed(seed: u64, shards: u16) -> Result<Self, Violation> {
+        Self::with_term(seed, shards, Some(lan().election.lease))
+    }
+
     /// Starts a cluster with unlimited bandwidth, in which each member holds one lock and its share of the
     /// shards.
-    fn with_seed(seed: u64, shards: u16) -> Result<Self, Violation> {
+    fn with_term(seed: u64, shards: u16, term: Option<Duration>) -> Result<Self, Violation> {
         let mut config = lan();
+        config.election.lease_term = term;
         config.election.mode = ElectionMode::Lease;
         let safety = ["CS2", "CS3", "CS5", "CB2", "CE1", "CE2", "CE4", "CH1"];
         let checks = Checks::new(&config, ROUND_TRIP, 0).only(&safety);
@@ -402,6 +408,35 @@ fn shard_ownership_recovers_from_a_bandwidth_shortage() -> Checked {
         voters.run_for(secs(1))?;
     }
     println!("4,096 shards return {:?} after a dip to 50 kbit/s", voters.sim.now().since(restored));
+    Ok(())
+}
+
+// Rules E38 and E39.
+#[test]
+#[ignore = "long"]
+fn default_term_costs_no_lock_or_shard_on_a_thin_or_slow_link() -> Checked {
+    for (shards, kbit, round_trip) in [(1_000, 250, 1), (4_096, 250, 1), (64, LINK_KBIT_PER_SECOND, 1_300)] {
+        let mut voters = Voters::with_term(1, shards, None)?;
+        voters.sim.set_network(network(millis(round_trip)))?;
+        voters.limit_links(kbit)?;
+        voters.run_for(secs(60))?;
+
+        let Outages { locks, shards: unowned, .. } = voters.outages;
+        assert_eq!([locks, unowned], [Duration::ZERO; 2], "{shards} shards, {kbit} kbit/s, {round_trip} ms");
+    }
+    Ok(())
+}
+
+// Rule E39.
+#[test]
+#[ignore = "long"]
+fn default_term_keeps_the_leader_for_an_hour_of_heavy_loss() -> Checked {
+    let mut voters = Voters::with_term(1, 8, None)?;
+    voters.sim.set_network(NetworkConfig::uniform(
+        Link::with_delay(Delay::Constant(millis(1))).with_loss(250_000),
+    ))?;
+    voters.run_for(secs(3_600))?;
+    voters.assert_no_outage("an hour at 25 % loss");
     Ok(())
 }
 

@@ -50,6 +50,8 @@ impl Service {
     fn new(seed: u64, members: u32, round_trip: Duration) -> Result<Self, Violation> {
         let mut config = lan();
         config.election.mode = ElectionMode::Lease;
+        // A sudden delay of a second ends the default term.
+        config.election.lease_term = Some(config.election.lease);
         let checks = Checks::new(&config, ROUND_TRIP, 0).only(&["CH1", "CH6", "CH7", "CH8"]);
         let mut sim =
             Sim::new(seed, move |boot| Node::new(boot, config.clone(), Time::ZERO).expect("a valid node"));

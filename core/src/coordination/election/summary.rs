@@ -307,6 +307,8 @@ pub(super) struct SummaryPublisher {
     has_changed: bool,
     /// The renewals that are waiting for a majority, oldest first, as (ticket, summary version).
     in_flight: SmallVec<(u64, u64), 2>,
+    /// The ticket of the latest renewal that has carried a new summary.
+    news_ticket: u64,
     /// The greatest summary version that a majority of the voters has acknowledged.
     acknowledged: u64,
 }
@@ -352,10 +354,11 @@ impl SummaryPublisher {
         self.first_ticket.filter(|_| self.informed.contains(&voter)).map(SummaryName::new)
     }
 
-    /// Whether a renewal must be sent now. While a renewal is in flight, changes are batched for the next
-    /// renewal.
+    /// Whether a renewal must be sent now. While a renewal is in flight, changes are batched for the next one. Only a
+    /// new summary overtakes those that repeat the last, so that a grant does not wait for them.
     pub(super) fn is_due(&self) -> bool {
-        self.has_changed && self.in_flight.is_empty()
+        let overtakes = |(ticket, _): &(u64, u64)| self.first_ticket.is_none() && *ticket != self.news_ticket;
+        self.has_changed && self.in_flight.iter().all(overtakes)
     }
 
     /// Notes the first transmission of a renewal.
@@ -364,7 +367,7 @@ impl SummaryPublisher {
             self.in_flight.remove(0);
         }
         self.in_flight.push((ticket, self.version));
-        self.first_ticket.get_or_insert(ticket);
+        self.news_ticket = *self.first_ticket.get_or_insert(ticket);
         self.has_changed = false;
     }
 

@@ -30,7 +30,8 @@ pub(crate) struct AgentArgs {
     /// voter. It keeps no state. Options that connect it to another cluster or to an earlier run are refused.
     ///
     /// With BRUIT_DEV=3 instead, the programs and agents that start in one directory are the three voters of such a
-    /// cluster. While one of them runs, --dev in that directory joins it without a vote.
+    /// cluster; up to 7 are possible. While one of them runs, --dev in that directory joins it without a vote. The
+    /// commands then find that agent. A voter's own socket is .bruit-dev/dev-1.sock, and so on.
     ///
     /// Until another member joins, routine events are logged only with --json or --log-level debug.
     #[arg(long)]

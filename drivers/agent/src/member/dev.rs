@@ -53,7 +53,9 @@ impl Role {
             }
             voters => Some(Self::Voter(DevCluster::take_seat(voters).map_err(failure)?)),
         };
-        _ = role.map(|role| ROLE.set(role));
+        if let Some(role) = role {
+            ROLE.get_or_init(|| role);
+        }
         Ok(())
     }
 
@@ -140,6 +142,11 @@ pub(super) fn bind(requested: &str) -> Result<String, Failure> {
 
 /// Waits until there is a leader, so that even the first `bruit lock --try` succeeds.
 pub(super) fn await_leadership(bruit: &Bruit) {
+    // No election succeeds before the last voter has started.
+    if Role::get().seat().is_some_and(|seat| seat.cluster.voters().last() != Some(&seat.name)) {
+        return;
+    }
+
     let started = Instant::now();
     let has_leader =
         || matches!(bruit.leadership(), Leadership::Leading { .. } | Leadership::Following { .. });

@@ -26,8 +26,7 @@ impl Naming {
     #[must_use]
     pub fn dev_conflict(self, subject: &str) -> String {
         format!(
-            "{subject} cannot be used with {}, which starts a new cluster of one member on loopback, without \
-             state; omit one of them",
+            "{subject} cannot be used with {}, which starts a temporary cluster on loopback; omit one of them",
             self.of("dev")
         )
     }

@@ -15,6 +15,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use super::{DEV_NAME, dev_cluster, switch};
 use crate::base::path::anchored;
@@ -22,6 +23,8 @@ use crate::disk::directory::{DirLock, create_private_dir, try_lock};
 
 const DIRECTORY: &str = ".bruit-dev";
 const VOTERS_MAX: usize = 7;
+/// How long a process waits for a seat, because the voters of an earlier run may still be leaving.
+const SEAT_WAIT: Duration = Duration::from_secs(3);
 /// The system assigns none of these ports by itself, so a killed voter finds its own free again.
 const PORTS: Range<u16> = 20_000..32_000;
 
@@ -59,11 +62,27 @@ pub struct DevSeat {
     _lock: DirLock,
 }
 
+impl DevSeat {
+    /// Returns the default control socket of an agent with this seat. The path is relative, and so short enough.
+    #[must_use]
+    pub fn control_socket(&self) -> PathBuf {
+        Path::new(DIRECTORY).join(format!("{}.sock", self.name))
+    }
+}
+
 impl DevCluster {
     /// Takes the first free seat in the working directory. If no voter runs, starts a new, empty cluster.
     pub fn take_seat(voters: usize) -> Result<DevSeat, String> {
         let dir = anchored(Path::new(DIRECTORY));
-        Self::take_seat_in(&dir, voters).map_err(|error| format!("{}: {error}", dir.display()))
+        let deadline = Instant::now() + SEAT_WAIT;
+        loop {
+            match Self::take_seat_in(&dir, voters) {
+                Err(error) if error.kind() == io::ErrorKind::ResourceBusy && Instant::now() < deadline => {
+                    std::thread::sleep(SEAT_WAIT / 50);
+                }
+                result => return result.map_err(|error| format!("{}: {error}", dir.display())),
+            }
+        }
     }
 
     /// Returns the cluster of the working directory, if one of its voters runs.
@@ -110,9 +129,8 @@ impl DevCluster {
                 return Ok(DevSeat { cluster, name, addr, state_dir: state_dir(dir, number), is_new, _lock });
             }
         }
-        Err(io::Error::other(format!(
-            "all {size} voters are running; stop one, or start in another directory"
-        )))
+        let text = format!("all {size} voters are running; stop one, or join them with `bruit agent --dev`");
+        Err(io::Error::new(io::ErrorKind::ResourceBusy, text))
     }
 
     fn running_in(dir: &Path) -> io::Result<Option<Self>> {

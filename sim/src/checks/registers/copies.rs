@@ -29,8 +29,8 @@ struct SoleWrite {
     released: SortedMap<Index, Exemption>,
 }
 
-/// Checks that no copy of the registers is erased silently (CR5). The check runs at each snapshot of a table,
-/// because only a snapshot discards what the slots contained.
+/// Checks that no copy of the registers is erased silently (CR5). The check runs from each snapshot of a table
+/// until its log is replaced, because nothing else discards what the slots contained.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeptCopies {
     data_loss: DataLoss,
@@ -45,6 +45,8 @@ pub(crate) struct KeptCopies {
     /// The hashes of all long values.
     written_values: SortedSet<u64>,
     writes: SortedMap<String, SoleWrite>,
+    /// The processes whose log has not been replaced since their snapshot, and the length of that log.
+    outdated_logs: SortedMap<Index, usize>,
 }
 
 fn read_slots(node: Index, slots: &[Slot], cx: &CheckContext<'_>) -> Vec<u8> {
@@ -93,6 +95,10 @@ impl KeptCopies {
         }
     }
 
+    fn may_discard(&self, node: Index, slot: Slot) -> bool {
+        slot == Slot::Registers || slot == Slot::RegistersLog && self.outdated_logs.contains_key(&node)
+    }
+
     fn before_snapshot(&mut self, node: Index, slots: &[u8]) {
         for write in self.writes.values_mut() {
             if contains(slots, &write.value) {
@@ -104,7 +110,8 @@ impl KeptCopies {
     }
 
     fn check_snapshot(&self, node: Index, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        let snapshot = read_slots(node, &[Slot::Registers], cx);
+        // The log has the writes that have followed the snapshot's stamp.
+        let slots = read_slots(node, &[Slot::Registers, Slot::RegistersLog], cx);
 
         for (key, write) in &self.writes {
             if !write.is_acknowledged || !write.holders.contains(&node) {
@@ -113,7 +120,7 @@ impl KeptCopies {
             let released = write.released.get(&node).copied();
             let is_unarchived = released == Some(Exemption::Recovery) && !is_archived(node, &write.value, cx);
             let exemption = released.filter(|_| !is_unarchived).or(self.fork).or(cx.duplicate_voter());
-            if cx.finds(!contains(&snapshot, &write.value), exemption) {
+            if cx.finds(!contains(&slots, &write.value), exemption) {
                 let text = format!(
                     "erased its copy of the acknowledged write of {key}, outside a recovery with an archive"
                 );
@@ -166,10 +173,17 @@ impl Check<CheckContext<'_>> for KeptCopies {
             Happening::Restarted { node, memory: Memory::StaleDisk } => {
                 self.release(node, Exemption::RestoredLog)
             }
-            Happening::Storing { node, slot: Slot::Registers, .. } => {
+            Happening::Storing { node, slot, .. } if self.may_discard(node, slot) => {
                 self.before_snapshot(node, &read_slots(node, &[Slot::Registers, Slot::RegistersLog], cx));
             }
-            Happening::Durable { node, slot: Slot::Registers, .. } => return self.check_snapshot(node, cx),
+            Happening::Durable { node, slot, .. } if self.may_discard(node, slot) => {
+                let len = read_slots(node, &[Slot::RegistersLog], cx).len();
+                let before = self.outdated_logs.insert(node, len);
+                if slot == Slot::RegistersLog && before.is_some_and(|before| len < before || before == 0) {
+                    self.outdated_logs.remove(&node);
+                }
+                return self.check_snapshot(node, cx);
+            }
             _ => {}
         }
         Ok(())
@@ -197,17 +211,27 @@ mod tests {
 
     #[test]
     fn erased_copy_is_detected() {
-        history(written(1)).writes_slot(1, Slot::Registers, "").assert_violation("erased its copy");
+        let mut erased = history(written(1));
+        erased.writes_slot(1, Slot::Registers, "").assert_passes();
+        erased.writes_slot(1, Slot::RegistersLog, "").assert_violation("erased its copy");
         history(written(1))
             .writes_slot(1, Slot::Registers, VALUE)
+            .writes_slot(1, Slot::RegistersLog, "")
             .writes_slot(0, Slot::Registers, "")
             .assert_passes();
     }
 
     #[test]
     fn unacknowledged_or_overwritten_value_may_disappear() {
-        history(UNKNOWN).writes_slot(1, Slot::Registers, "").assert_passes();
-        history(written(1)).submits(0, put("b")).writes_slot(1, Slot::Registers, "").assert_passes();
+        history(UNKNOWN)
+            .writes_slot(1, Slot::Registers, "")
+            .writes_slot(1, Slot::RegistersLog, "")
+            .assert_passes();
+        history(written(1))
+            .submits(0, put("b"))
+            .writes_slot(1, Slot::Registers, "")
+            .writes_slot(1, Slot::RegistersLog, "")
+            .assert_passes();
     }
 
     #[test]
@@ -223,7 +247,7 @@ mod tests {
             if is_announced {
                 history.notices(1, &REPLACED);
             }
-            history.writes_slot(1, Slot::Registers, "");
+            history.writes_slot(1, Slot::Registers, "").writes_slot(1, Slot::RegistersLog, "");
             history
         };
 

@@ -26,8 +26,12 @@ impl Grants {
         self.record(fence, event);
     }
 
-    /// Records a leader's lock table, because a grant raises its fence even if it never arrives.
+    /// Records a leader's lock table, because a grant raises its fence even if it never arrives. So does a
+    /// lease whose application does not lead yet.
     pub(super) fn observe_table(&mut self, node: &Node, event: EventNumber) {
+        if let Some(token) = node.election().elected_token(node.now()) {
+            self.record(Fence::leader(token), event);
+        }
         if node.registers().is_in_use() {
             for (name, token) in node.locks().granted() {
                 self.record(Fence::lock(name, token), event);

@@ -11,6 +11,7 @@ use crate::base::trouble::Trouble;
 mod copies;
 mod crashes;
 mod fake_disk;
+mod migrations;
 #[cfg(target_os = "linux")]
 mod notes;
 
