@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Measures a large table under continuing writes: a snapshot, an export, a restart and a wiped member's catch-up.
+"""Measures a large table under writes: a snapshot, an export, a restart and a wiped member's catch-up.
 
-The script needs root, and enters a network namespace of its own, whose loopback it limits to 100 Mbit/s towards the
-wiped member. For etcd, `etcd` and `etcdctl` must be on the PATH.
+The script needs root. It enters a network namespace of its own, whose loopback it limits to 100 Mbit/s
+towards the wiped member. For etcd, `etcd` and `etcdctl` must be on the PATH.
 """
 
 import argparse
@@ -98,7 +98,9 @@ def fill(cluster: Cluster, member: int, keys: int, value: str) -> None:
     if isinstance(cluster, Etcd):
         encoded = base64.b64encode(value.encode()).decode()
         for first in range(0, keys, 128):
-            names = (base64.b64encode(key(it).encode()).decode() for it in range(first, min(first + 128, keys)))
+            names = (
+                base64.b64encode(key(it).encode()).decode() for it in range(first, min(first + 128, keys))
+            )
             puts = [{"request_put": {"key": name, "value": encoded}} for name in names]
             assert "header" in cluster.call(member, "kv/txn", {"success": puts})
         return
@@ -175,9 +177,11 @@ def measure(cluster: Cluster, table_bytes: int, value: str, seconds: float) -> N
         until("a snapshot", lambda: not log.exists() or log.stat().st_size < table_bytes / 2)
         time.sleep(seconds)
     written = process_number(cluster, other, "io", "write_bytes:")
-    to_files = "" if isinstance(cluster, Etcd) else process_number(cluster, other, "io", "wchar:")
+    to_files = 0 if isinstance(cluster, Etcd) else process_number(cluster, other, "io", "wchar:")
     given = (keys + refilled + load.count) * (KEY_BYTES + len(value))
-    ratios = f"{written / given:.1f} to the device" + (f", {to_files / given:.1f} to files" if to_files else "")
+    ratios = f"{written / given:.1f} to the device" + (
+        f", {to_files / given:.1f} to files" if to_files else ""
+    )
     print(f"{name}: bytes for each byte of input: {ratios}")
 
     with phase("export"):

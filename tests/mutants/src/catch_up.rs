@@ -123,8 +123,8 @@ pub(super) const MUTANTS: &[Mutant] = &[
         name: "the-log-is-evicted-during-a-snapshot",
         checks: &["I6"],
         patches: &[(
-            "core/src/coordination/registers/replica.rs",
-            "self.table.snapshot_bytes().clamp(limits.tail_bytes, limits.tail_bytes_max)",
+            "core/src/coordination/registers/tail.rs",
+            "snapshot_bytes.max(limits.tail_bytes)",
             "limits.tail_bytes",
         )],
         by: By::Scenario("catch_up::voter_catches_up_after_a_snapshot"),

@@ -149,7 +149,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-summary-omits-inherited-times",
         checks: &["CE4"],
-        patches: &[(COUNTERS, "(until <= end)", "(until <= end || true)")],
+        patches: &[(
+            COUNTERS,
+            "let rest = until.since(now);",
+            "let rest = until.since(now).min(classes[0].duration);",
+        )],
         by: COUNTS_MODEL,
     },
     Mutant {
@@ -262,43 +266,69 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "a-confirmation-needs-no-round",
         checks: &["E38"],
-        patches: &[("core/src/coordination/locks/leader.rs", "response.says != LockOp::Holds || terms.is_released", "true")],
+        patches: &[(
+            "core/src/coordination/locks/leader.rs",
+            "response.says != LockOp::Holds || terms.is_released",
+            "true",
+        )],
         by: By::Unit("coordination::locks::tests::rounds::leader_confirms_no_lock_without_a_round"),
     },
     Mutant {
         name: "a-grant-counts-from-an-uncovered-request",
         checks: &["E38"],
-        patches: &[("core/src/coordination/locks/coverage.rs", "requester.sent.min(*sent)", "requester.sent.max(*sent)")],
+        patches: &[(
+            "core/src/coordination/locks/coverage.rs",
+            "requester.sent.min(*sent)",
+            "requester.sent.max(*sent)",
+        )],
         by: By::Unit("coordination::locks::tests::grant_counts_from_the_covered_request"),
     },
     Mutant {
         name: "a-rounded-summary-ages-from-the-last-round",
         checks: &["E30"],
         patches: &[(SUMMARY, "if LockSummary::is_exact(&self.summary)", "if true")],
-        by: By::Model("coordination::election::tests::timing_model::new_leader_inherits_a_held_lock_regardless_of_election_timing"),
+        by: By::Model(
+            "coordination::election::tests::timing_model::new_leader_inherits_a_held_lock_regardless_of_election_timing",
+        ),
     },
     Mutant {
         name: "a-forced-roster-counts-from-the-abstention",
         checks: &["E30"],
-        patches: &[("core/src/coordination/election/voter/start.rs", "(_, _) => FirstRoster::Past", "(_, _) => FirstRoster::Current(Time::ZERO)")],
-        by: By::Unit("coordination::locks::tests::rounds::forced_roster_waits_for_four_leases_from_its_election"),
+        patches: &[(
+            "core/src/coordination/election/voter/start.rs",
+            "(_, _) => FirstRoster::Past",
+            "(_, _) => FirstRoster::Current(Time::ZERO)",
+        )],
+        by: By::Unit(
+            "coordination::locks::tests::rounds::forced_roster_waits_for_four_leases_from_its_election",
+        ),
     },
     Mutant {
         name: "the-application-leads-after-the-term",
         checks: &["E39"],
         patches: &[("core/src/coordination/election/whole_lease.rs", "now + report.lease_rest", "now")],
-        by: By::Unit("coordination::locks::tests::rounds::locks_follow_after_the_term_and_the_application_after_the_whole_lease"),
+        by: By::Unit(
+            "coordination::locks::tests::rounds::locks_follow_after_the_term_and_the_application_after_the_whole_lease",
+        ),
     },
     Mutant {
         name: "a-release-ends-the-wait-of-the-application",
         checks: &["E39"],
-        patches: &[("core/src/coordination/election/whole_lease.rs", "self.earlier_end.max(until)", "self.earlier_end.min(until)")],
+        patches: &[(
+            "core/src/coordination/election/whole_lease.rs",
+            "self.earlier_end.max(until)",
+            "self.earlier_end.min(until)",
+        )],
         by: By::Unit("coordination::locks::tests::rounds::release_passes_the_rest_of_the_wait_on"),
     },
     Mutant {
         name: "the-default-term-ignores-outdated-voters",
         checks: &["E39"],
-        patches: &[("core/src/coordination/election/requests.rs", "settings.lease_term.is_some() || self.electorate.fails_over_quickly", "true")],
+        patches: &[(
+            "core/src/coordination/election/requests.rs",
+            "settings.lease_term.is_some() || self.electorate.fails_over_quickly",
+            "true",
+        )],
         by: By::Unit("coordination::locks::tests::rounds::default_term_waits_for_the_last_voter_of_0_2_0"),
     },
 ];

@@ -60,5 +60,5 @@ fn processes_in_one_directory_form_a_cluster_that_ends_with_its_last_voter() {
         wait_until("the guest's exit", || guest.borrow_mut().process.0.try_wait().expect("waited")).code(),
         Some(0)
     );
-    assert_eq!(wait_until("a list", || run(dir, 1, "register list")), "");
+    assert_eq!(wait_until("a list", || run(dir, 1, "register list")), "none");
 }

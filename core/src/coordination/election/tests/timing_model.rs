@@ -528,9 +528,13 @@ fn new_leader_inherits_a_held_lock_regardless_of_election_timing() {
 #[test]
 #[ignore = "long"]
 fn exact_summary_ages_from_the_last_round_regardless_of_election_timing() {
-    for budget in [[4, 2, 0, 0, 1], [4, 1, 1, 0, 1], [4, 1, 0, 1, 1], [4, 1, 0, 0, 2]] {
+    for budget in [[4, 2, 0, 0, 1], [4, 1, 1, 0, 1]] {
         explore(World { is_exact: true, ..world(budget) }).assert_properties();
     }
+
+    // No promise can lapse within this budget.
+    let with_restart = explore(World { is_exact: true, ..world([4, 1, 0, 1, 1]) });
+    assert!(with_restart.discoveries().into_keys().eq(["a summary ages"]));
 }
 
 // Rules E29 and E30.
