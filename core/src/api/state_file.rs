@@ -2,7 +2,7 @@
 //!
 //! A node trusts the bytes that it restores, and replicates them to other members. Without a checksum, one
 //! flipped bit on one disk can change a value on all members. A custom event loop should therefore write
-//! [`encode`]d files, and load them with [`Boot::restore_file`]. bruit's drivers use the same format, so
+//! [`encode`]d files, and load them with [`Boot::restore_file`](crate::Boot::restore_file). bruit's drivers use the same format, so
 //! either can open a state directory of the other. A file that is appended to is a [`LogFile`].
 //!
 //! ```text

@@ -97,6 +97,9 @@ impl Coverage {
         });
         waiting.dedup();
         self.waiting = waiting.into();
+
+        // A process that is never forgotten can only get more grants.
+        self.covered.values_mut().for_each(|(_, covered_at)| *covered_at = Time::MAX);
     }
 
     /// Forgets the processes that have sent nothing since `oldest`.

@@ -16,6 +16,8 @@ use crate::disk::state::{REGISTER_SLOTS, RegisterWriter, StateDir, WrittenFiles}
 /// The key whose write makes the node convert its KV store and its map.
 const NEW_KEY: &str = "written after the upgrade";
 
+type Slots = Vec<(Slot, Vec<u8>)>;
+
 /// A state directory of an earlier release.
 struct Fixture {
     files: Files,
@@ -38,7 +40,7 @@ impl Fixture {
         Self { files, owner, cluster, epoch, temp: tempfile::tempdir().expect("a directory for the lock") }
     }
 
-    fn open(&self, disk: &FakeDisk) -> Option<(StateDir, Vec<(Slot, Vec<u8>)>)> {
+    fn open(&self, disk: &FakeDisk) -> Option<(StateDir, Slots)> {
         let mut dir =
             StateDir::open_on(Arc::new(disk.clone()), self.temp.path().to_owned(), self.owner).ok()?;
         let restored = dir.take_over(&self.cluster, "a").ok()?;
