@@ -41,8 +41,8 @@ impl<'a> Disk<'a> {
         let mut file = fs::File::options().write(true).open(self.dir.join(&name))?;
         for (at, bytes) in changes {
             file.seek(SeekFrom::Start(at as u64)).and_then(|_| file.write_all(&bytes))?;
+            file.sync_data()?;
         }
-        file.sync_data()?;
 
         if to == Destination::CompleteDraft {
             return self.rename(&name, slot.file_name(), log);

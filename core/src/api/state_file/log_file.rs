@@ -1,14 +1,18 @@
-//! The state file of a slot that is appended to. An append takes one flush.
+//! The state file of a slot that is appended to. An append takes one flush, or two if the file grows.
 //!
 //! ```text
 //! file:    header  record …  filler …                                            (little-endian)
 //! header:  a state file of format 3 that contains:  salt u64  size u64  durable u64
-//! record:  salt u64  length u64  data …  crc-32c u32 of its offset and these bytes
+//! record:  salt u64  length u64  salt ^ length u64  data …  padding  crc-32c u32 of its offset and these bytes
+//! filler:  !salt u64
 //! ```
 //!
 //! The header's size makes a truncation visible. Short records overwrite the filler, so that their flush needs no
-//! metadata. The filler is not zero, so a zeroed block does not pass for the end. The random salt keeps a user's
-//! value, or a block of an earlier file, from passing for a record.
+//! metadata. The random salt keeps a user's value, or a block of an earlier file, from passing for a record.
+//!
+//! A power loss leaves each sector of an append old or new. Records end at a multiple of eight bytes, so an old sector
+//! shows as a whole word of filler. Neither a value nor damage produces such a word, so it proves that the append was
+//! never confirmed.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -21,8 +25,8 @@ use crate::wire::{crc32c, extend_crc32c};
 const FORMAT: u16 = 3;
 /// The header is overwritten in place, so it must fit one sector.
 const HEADER_BYTES: usize = super::HEADER_BYTES + 3 * 8 + CRC_BYTES;
-const RECORD_HEAD_BYTES: usize = 2 * 8;
-const FILLER: u8 = 0xA5;
+const WORD_BYTES: usize = 8;
+const RECORD_HEAD_BYTES: usize = 3 * WORD_BYTES;
 /// A file grows by its own size, within these limits.
 const FILLER_BYTES_MIN: usize = 1 << 10;
 const FILLER_BYTES_MAX: usize = 256 << 10;
@@ -32,9 +36,9 @@ const UNFILLED_BYTES_MIN: usize = 128 << 10;
 /// Whether all appends of a file are readable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// Nothing is missing.
+    /// No confirmed append is missing.
     Intact,
-    /// The end is unreadable. A power loss causes that without losing a confirmed write, but so can damage.
+    /// The end is unreadable, and may have had a confirmed append.
     Torn,
     /// An append that was confirmed is unreadable.
     Broken,
@@ -73,19 +77,19 @@ impl LogFile {
     /// Returns a new file with this content. Write it like any state file, atomically. `salt` must be random.
     #[must_use]
     pub fn create(owner: NodeId, slot: Slot, salt: u64, content: &[u8]) -> (Self, Vec<u8>) {
-        let (log, head, checksum) = Self::frame(owner, slot, salt, content);
-        (log, [&head[..], content, &checksum].concat())
+        let (log, head, tail) = Self::frame(owner, slot, salt, content);
+        (log, [&head[..], content, &tail].concat())
     }
 
     /// Like [`create`](Self::create), but returns the bytes before and after `content`, which saves a copy.
     #[must_use]
-    pub fn frame(owner: NodeId, slot: Slot, salt: u64, content: &[u8]) -> (Self, Vec<u8>, [u8; CRC_BYTES]) {
-        let end = HEADER_BYTES + RECORD_HEAD_BYTES + content.len() + CRC_BYTES;
+    pub fn frame(owner: NodeId, slot: Slot, salt: u64, content: &[u8]) -> (Self, Vec<u8>, Vec<u8>) {
+        let end = record_end(HEADER_BYTES + RECORD_HEAD_BYTES + content.len());
         let log = Self { owner, slot, salt, end, size: end, content_len: content.len() };
 
-        let head = log.record_head(content);
-        let file_head = [log.header(end), head.to_vec()].concat();
-        (log, file_head, checksum(HEADER_BYTES, &head, content))
+        let head = record_head(salt, content.len() as u64);
+        let file_head = [&log.header(end), head.as_flattened()].concat();
+        (log, file_head, record_tail(HEADER_BYTES, head.as_flattened(), content))
     }
 
     /// Returns the length of the slot's content, which is the offset of the next append.
@@ -107,12 +111,13 @@ impl LogFile {
     }
 
     /// Returns the writes that add bytes to the content, each with its offset in the file. Perform them in order,
-    /// and flush the file before the next call. After a failure, create a new file.
+    /// and flush the file after each one. After a failure, create a new file.
     #[must_use]
     pub fn append(&mut self, bytes: &[u8]) -> Vec<(usize, Vec<u8>)> {
         let start = self.end;
-        let head = self.record_head(bytes);
-        let mut record = [&head[..], bytes, &checksum(start, &head, bytes)].concat();
+        let head = record_head(self.salt, bytes.len() as u64);
+        let head = head.as_flattened();
+        let mut record = [head, bytes, &record_tail(start, head, bytes)].concat();
         self.end += record.len();
         self.content_len += bytes.len();
         if self.end <= self.size {
@@ -121,7 +126,7 @@ impl LogFile {
 
         let is_long = bytes.len() >= UNFILLED_BYTES_MIN;
         self.size = self.end + if is_long { 0 } else { self.end.clamp(FILLER_BYTES_MIN, FILLER_BYTES_MAX) };
-        record.resize(self.size - start, FILLER);
+        record.extend(filler(self.salt).repeat((self.size - self.end) / WORD_BYTES));
         vec![(start, record), (0, self.header(start))]
     }
 
@@ -137,14 +142,28 @@ impl LogFile {
         let fields = [self.salt, self.size as u64, durable as u64].map(u64::to_le_bytes);
         encode_as(FORMAT, self.owner, self.slot, fields.as_flattened())
     }
-
-    fn record_head(&self, data: &[u8]) -> [u8; RECORD_HEAD_BYTES] {
-        (u128::from(self.salt) | (data.len() as u128) << 64).to_le_bytes()
-    }
 }
 
-fn checksum(offset: usize, head: &[u8], data: &[u8]) -> [u8; CRC_BYTES] {
-    extend_crc32c(extend_crc32c(crc32c(&(offset as u64).to_le_bytes()), head), data).to_le_bytes()
+const fn filler(salt: u64) -> [u8; WORD_BYTES] {
+    (!salt).to_le_bytes()
+}
+
+fn record_head(salt: u64, len: u64) -> [[u8; WORD_BYTES]; 3] {
+    [salt, len, salt ^ len].map(u64::to_le_bytes)
+}
+
+/// Returns the padding and the checksum of the record at `start`.
+fn record_tail(start: usize, head: &[u8], data: &[u8]) -> Vec<u8> {
+    let data_end = start + head.len() + data.len();
+    let mut tail = vec![0; record_end(data_end) - data_end - CRC_BYTES];
+
+    let checksum = [head, data, &tail].into_iter().fold(crc32c(&(start as u64).to_le_bytes()), extend_crc32c);
+    tail.extend(checksum.to_le_bytes());
+    tail
+}
+
+const fn record_end(data_end: usize) -> usize {
+    (data_end + CRC_BYTES).next_multiple_of(WORD_BYTES)
 }
 
 fn u64_at(bytes: &[u8], offset: usize) -> Option<u64> {
@@ -157,8 +176,23 @@ fn record_at(file: &[u8], salt: u64, start: usize) -> Option<Range<usize>> {
     let data_start = start + RECORD_HEAD_BYTES;
     let data = data_start..data_start.checked_add(u64_at(file, start + 8)?.try_into().ok()?)?;
 
-    let expected = file.get(data.end..)?.first_chunk()?;
-    (checksum(start, &file[start..data_start], &file[data.clone()]) == *expected).then_some(data)
+    let tail = record_tail(start, file.get(start..data_start)?, file.get(data.clone())?);
+    file[data.end..].starts_with(&tail).then_some(data)
+}
+
+/// Returns whether `rest`, the bytes from the last valid record to the header's size, has no confirmed append.
+fn is_unconfirmed(rest: &[u8], salt: u64) -> bool {
+    // An append that ends beyond the size is confirmed only after the next header.
+    let (words, _) = rest.as_chunks::<WORD_BYTES>();
+    let Some(head) = words.first_chunk::<3>() else { return true };
+    let len = u64::from_le_bytes(head[1]);
+    if *head != record_head(salt, len) {
+        return head.contains(&filler(salt));
+    }
+
+    let record_words = len.saturating_add((RECORD_HEAD_BYTES + CRC_BYTES) as u64).div_ceil(WORD_BYTES as u64);
+    let record = usize::try_from(record_words).ok().and_then(|count| words.get(..count));
+    record.is_none_or(|record| record.contains(&filler(salt)))
 }
 
 fn next_record(file: &[u8], salt: u64, from: usize) -> Option<Range<usize>> {
@@ -176,7 +210,7 @@ pub(super) fn read(slot: Slot, mut file: Vec<u8>) -> Result<Contents, Damage> {
     let mut content_len = 0;
     let mut end = HEADER_BYTES;
     while let Some(data) = record_at(&file, salt, end) {
-        end = data.end + CRC_BYTES;
+        end = record_end(data.end);
         file.copy_within(data.clone(), content_len);
         content_len += data.len();
     }
@@ -184,11 +218,10 @@ pub(super) fn read(slot: Slot, mut file: Vec<u8>) -> Result<Contents, Damage> {
         return Err(Damage::Checksum);
     }
 
-    // Bytes beyond the size belong to an append that was never confirmed, because its header is missing.
-    let filler = usize::try_from(size).ok().and_then(|size| file.get(end..size.max(end)));
+    let rest = usize::try_from(size).ok().and_then(|size| file.get(end..size.max(end)));
     let condition = if (end as u64) < durable || next_record(&file, salt, end).is_some() {
         Condition::Broken
-    } else if filler.is_some_and(|filler| filler.iter().all(|byte| *byte == FILLER)) {
+    } else if rest.is_some_and(|rest| is_unconfirmed(rest, salt)) {
         Condition::Intact
     } else {
         Condition::Torn
@@ -224,7 +257,7 @@ pub(super) fn salvage(file: &[u8]) -> Option<Vec<u8>> {
         }
 
         let Some(data) = next else { return Some(content) };
-        end = data.end + CRC_BYTES;
+        end = record_end(data.end);
         content.extend_from_slice(&file[data]);
     }
 }
@@ -282,21 +315,26 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupted_append_loses_only_itself_and_is_no_damage() {
-        for len in [10, 2_000] {
-            let (mut log, before) = file_of(7, &[b"a", b"b"]);
-            let mut writes = log.append(&vec![b'c'; len]).into_iter();
-            let (offset, record) = writes.next().expect("a record is written");
-            let header = writes.next();
+    fn an_interrupted_append_loses_only_itself_whichever_sectors_were_written() {
+        const SECTOR_BYTES: usize = 512;
 
-            for (written, header) in (0..record.len()).flat_map(|at| [(at, None), (at, header.clone())]) {
+        // The appends start and end at every position of a word, around the ends of a sector and of the filler.
+        for (earlier, len) in (340..400).flat_map(|earlier| [10, 500, 700, 2_000].map(|len| (earlier, len))) {
+            let (mut log, before) = file_of(7, &[b"a", b"b", &vec![b'b'; earlier]]);
+            let (offset, record) = log.append(&vec![b'c'; len]).swap_remove(0);
+            let sectors = offset / SECTOR_BYTES..(offset + record.len()).div_ceil(SECTOR_BYTES);
+
+            for written in 0..1_u32 << sectors.len().min(6) {
                 let mut file = before.clone();
-                for part in [(offset, record[..written].to_vec())].into_iter().chain(header) {
-                    write(&mut file, part);
+                for sector in sectors.clone().filter(|sector| written >> (sector - sectors.start) & 1 == 1) {
+                    let start = offset.max(sector * SECTOR_BYTES);
+                    let end = (offset + record.len()).min((sector + 1) * SECTOR_BYTES);
+                    write(&mut file, (start, record[start - offset..end - offset].to_vec()));
                 }
 
                 let (condition, content) = restored(&file).expect("the file is readable");
-                assert!(condition != Condition::Broken && [2, 2 + len].contains(&content.len()), "{written}");
+                assert_eq!(condition, Condition::Intact, "{earlier}, {len}, {written:b}");
+                assert!([0, len].contains(&(content.len() - 2 - earlier)));
             }
         }
     }

@@ -226,10 +226,15 @@ impl Disk {
         let Some(content) = self.contents.slots.get_mut(&write.slot) else { return };
 
         let (mut log, mut file) = LogFile::create(NodeId(1), write.slot, u64::MAX / 3, content);
-        for (offset, bytes) in log.append(&write.bytes) {
-            let len = if offset == 0 { bytes.len() } else { write.bytes.len() / 2 };
-            file.resize(file.len().max(offset + len), 0);
-            file[offset..][..len].copy_from_slice(&bytes[..len]);
+        let mut writes = log.append(&[]);
+        let (offset, mut record) = log.append(&write.bytes).swap_remove(0);
+
+        // A sector has whole words. A write that follows this one waits for its flush.
+        record.truncate((write.bytes.len() / 2 + 1).next_multiple_of(8));
+        writes.push((offset, record));
+        for (offset, bytes) in writes {
+            file.resize(file.len().max(offset + bytes.len()), 0);
+            file[offset..][..bytes.len()].copy_from_slice(&bytes);
         }
 
         let mut boot = Boot::new(NodeId(1), "reader", virtual_addr(1), 1, [0; 32]);

@@ -38,9 +38,8 @@ impl WrittenFile {
     }
 
     fn create_log(dir: &StateDir, path: &Path, slot: Slot, content: &[u8]) -> Result<Self, StateError> {
-        let (log, head, checksum) =
-            LogFile::frame(dir.owner, slot, RandomState::new().hash_one(path), content);
-        dir.replace_with_parts(path, &[&head, content, &checksum], SpaceBudget::KeepReserve)?;
+        let (log, head, tail) = LogFile::frame(dir.owner, slot, RandomState::new().hash_one(path), content);
+        dir.replace_with_parts(path, &[&head, content, &tail], SpaceBudget::KeepReserve)?;
         Ok(Self { log: Some(log), ..Self::open(dir, path) })
     }
 
@@ -124,8 +123,9 @@ fn open_in_place(dir: &StateDir, path: &Path, log: &LogFile) -> io::Result<Optio
 fn change(mut file: Box<dyn OpenFile>, changes: &[(usize, Vec<u8>)]) -> io::Result<()> {
     for (offset, bytes) in changes {
         file.write_at(*offset, bytes)?;
+        file.sync()?;
     }
-    file.sync()
+    Ok(())
 }
 
 /// The most recently written files of a state directory.
