@@ -44,23 +44,25 @@ impl Check<CheckContext<'_>> for TakenOnce {
 /// Checks that a process takes a request only while it has the token for the request's key (CH7).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TakenByOwner {
-    /// The set of the latest take command.
-    set: String,
+    /// The set and the shard of the latest take command, if its node had their token. The shard can begin to move
+    /// later in the same step.
+    owned: Option<(String, u16)>,
 }
 
 impl Check<CheckContext<'_>> for TakenByOwner {
     fn observe(&mut self, event: &Happening<'_>, cx: &CheckContext<'_>) -> Result<(), Violation> {
-        if let Happening::Command { command: Command::TakeRequest { set, .. }, .. } = *event {
-            self.set.clone_from(set);
+        if let Happening::Command { node, command: Command::TakeRequest { set, shard, .. } } = *event {
+            let token = cx.node(node).and_then(|it| it.shards(set)?.token(*shard, cx.nodes.local_now(node)));
+            self.owned = token.map(|_| (set.clone(), *shard));
         }
         let Happening::Notice { node, notice: Notice::RequestTaken(request) } = *event else { return Ok(()) };
 
         cx.count_evaluation();
-        let set = cx.node(node).and_then(|node| node.shards(&self.set));
-        match set.and_then(|set| set.token(set.shard_of(&request.key), cx.nodes.local_now(node))) {
-            Some(_) => Ok(()),
-            None => cx.fail(node, format!("takes request {} without its shard's token", request.id)),
+        let shard_of_key = |set: &str| Some(cx.node(node)?.shards(set)?.shard_of(&request.key));
+        if self.owned.take().is_some_and(|(set, shard)| shard_of_key(&set) == Some(shard)) {
+            return Ok(());
         }
+        cx.fail(node, format!("takes request {} without its shard's token", request.id))
     }
 }
 
