@@ -14,6 +14,7 @@ pub(crate) mod expect;
 pub(crate) mod generation;
 pub(crate) mod keyring;
 pub(crate) mod member;
+pub(crate) mod notice;
 pub(crate) mod readiness;
 pub(crate) mod register;
 pub(crate) mod register_snapshot;

@@ -25,8 +25,8 @@ use core::fmt;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use crate::api::action::Notice;
 use crate::api::command::Command;
+use crate::api::notice::Notice;
 
 #[doc(hidden)]
 pub use backend::{Backend, NodeSlot};

@@ -8,9 +8,9 @@ use core::net::SocketAddr;
 
 use super::ids::Port;
 use super::random::Random;
-use crate::api::action::Notice;
 use crate::api::command::{Answer, Command};
 use crate::api::error::Rejected;
+use crate::api::notice::Notice;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::node::Node;

@@ -4,11 +4,11 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use super::backend::{Backend, NodeSlot};
-use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::{Answer, Command};
 use crate::api::config::ElectionMode;
 use crate::api::error::Rejected;
+use crate::api::notice::Notice;
 use crate::base::id::MessageId;
 use crate::base::limits::REGISTER_REQUESTS_MAX;
 use crate::coordination::locks::Locks;

@@ -6,11 +6,11 @@ use alloc::string::String;
 
 use super::procedure::{ELECTION, Goal, PROCEDURES_MAX, Procedure, State, Step, Wait};
 use super::{Admin, Services, Surroundings};
-use crate::api::action::Notice;
 use crate::api::admin::{AdminError, AdminOp, AdminRequest, AdminResult};
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
 use crate::api::error::{Field, Rejected};
+use crate::api::notice::Notice;
 use crate::base::id::NodeId;
 use crate::coordination::requests::Destination;
 use crate::transport::context::Ctx;

@@ -28,9 +28,9 @@ use std::string::String;
 use std::vec::Vec;
 
 use super::{RegisterError, RegisterRequest, RegisterResponse, RegisterState, RequestId};
-use crate::api::action::Notice;
 use crate::api::command::{Answer, Command};
 use crate::api::config::{Config, ElectionMode};
+use crate::api::notice::Notice;
 use crate::base::id::{NodeId, Slot, Version};
 use crate::membership::quorum::{Roster, RosterChange, Seat, Voters};
 use crate::node::Node;

@@ -10,11 +10,11 @@ use std::vec::Vec;
 
 use super::channel::FLUSH_FRAMES_MAX;
 use super::{RequestFailure, RequestId, RequestReply, ShardRequest, TakenRequest};
-use crate::api::action::Notice;
 use crate::api::command::{Answer, Command};
 use crate::api::config::{Config, ElectionMode};
 use crate::api::error::Rejected;
 use crate::api::event::Event;
+use crate::api::notice::Notice;
 use crate::base::id::NodeId;
 use crate::base::limits::{QUERY_TIME_MAX, REQUEST_BYTES_MAX};
 use crate::base::sorted::SortedMap;

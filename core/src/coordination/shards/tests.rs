@@ -6,10 +6,10 @@ use core::time::Duration;
 use std::vec::Vec;
 
 use super::{ShardChange, ShardSet, ShardsState};
-use crate::api::action::Notice;
 use crate::api::command::{Command, Write};
 use crate::api::config::{Config, ElectionMode};
 use crate::api::error::{Field, Rejected};
+use crate::api::notice::Notice;
 use crate::base::id::NodeId;
 use crate::base::sorted::SortedMap;
 use crate::membership::quorum::Voters;

@@ -17,7 +17,7 @@ use serde::Serialize;
 use super::log::seen::Ranges;
 use super::repair::send_states;
 use super::{Broadcast, Timer};
-use crate::api::action::Notice;
+use crate::api::notice::Notice;
 use crate::base::backoff::Backoff;
 use crate::base::id::{MemberState, MessageId, NodeId};
 use crate::base::sorted::{SortedMap, SortedSet};

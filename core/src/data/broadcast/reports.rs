@@ -13,7 +13,7 @@ use super::queue::member_hash;
 use super::read::Report;
 use super::relay::Relay;
 use super::{BroadcastCtx, Timer};
-use crate::api::action::{Notice, Reached};
+use crate::api::notice::{Notice, Reached};
 use crate::base::id::{MemberState, MessageId, NodeId};
 use crate::base::sorted::SortedMap;
 use crate::base::time::Time;

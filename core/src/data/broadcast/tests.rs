@@ -21,13 +21,13 @@ use std::vec::Vec;
 
 use super::log::cache::Cache;
 use super::queue::Queue;
-use crate::api::action::{Notice, Reached};
 use crate::api::command::{Admission, Broadcast, Command};
 use crate::api::config::{
     AdmissionPolicy, BroadcastConfig, Config, FirstPhase, History, Order, PersistSeen, Repair,
 };
 use crate::api::error::{Field, Rejected};
 use crate::api::event::Event;
+use crate::api::notice::{Notice, Reached};
 use crate::base::id::{NodeId, Slot};
 use crate::base::sorted::SortedMap;
 use crate::base::time::Time;

@@ -5,11 +5,11 @@ use std::vec::Vec;
 
 use core::time::Duration;
 
-use crate::api::action::Notice;
 use crate::api::command::{Answer, Command, Query};
 use crate::api::config::Config;
 use crate::api::error::{Field, Rejected};
 use crate::api::event::Event;
+use crate::api::notice::Notice;
 use crate::api::reply::Reply;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::{QUERIES_MAX, QUERY_BYTES_MAX};

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use serde::Serialize;
 
 use super::{Store, Timer};
-use crate::api::action::Notice;
+use crate::api::notice::Notice;
 use crate::base::backoff::Backoff;
 use crate::base::id::NodeId;
 use crate::base::sorted::{SortedMap, SortedSet};

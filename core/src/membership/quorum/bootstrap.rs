@@ -10,11 +10,11 @@ use core::time::Duration;
 use serde::Serialize;
 
 use super::{Evidence, Quorum, Roster, RosterChange, Timer, View, Voters};
-use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
 use crate::api::config::{Config, ElectionMode};
 use crate::api::error::{Field, Rejected};
+use crate::api::notice::Notice;
 use crate::api::status::{StartupWait, WaitReason};
 use crate::base::id::NodeId;
 use crate::base::time::Time;

@@ -9,10 +9,10 @@ use std::vec::Vec;
 use proptest::prelude::*;
 
 use super::{NodeStatus, QuorumState, Reason, Roster, RosterChange, RosterVersion, Rule, Seat, Tally};
-use crate::api::action::Notice;
 use crate::api::command::{Answer, Command};
 use crate::api::config::Config;
 use crate::api::error::{Field, Rejected};
+use crate::api::notice::Notice;
 use crate::base::id::{MemberState, NodeId, Slot};
 use crate::base::sorted::SortedSet;
 use crate::base::time::Time;

@@ -9,10 +9,10 @@ use core::net::SocketAddr;
 use serde::Serialize;
 
 use super::{NodeStatus, Quorum, QuorumState, Roster, Rosters, Rule, Timer};
-use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
 use crate::api::error::Rejected;
+use crate::api::notice::Notice;
 use crate::base::id::{MemberState, NodeId};
 use crate::membership::swim::Peers;
 use crate::transport::context::{Ctx, Signal};

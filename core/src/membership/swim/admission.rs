@@ -8,12 +8,12 @@ use alloc::vec::Vec;
 use super::rules::{self, Visibility};
 use super::table::Entry;
 use super::{Members, Timer};
-use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::{Admission, Answer};
 use crate::api::config::AdmissionPolicy;
 use crate::api::error::Rejected;
 use crate::api::member::MemberChange;
+use crate::api::notice::Notice;
 use crate::base::id::{MemberState, NodeId};
 use crate::transport::context::{Ctx, Signal};
 

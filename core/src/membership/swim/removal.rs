@@ -10,8 +10,8 @@ use serde::Serialize;
 
 use super::updates::accusation_of;
 use super::{Members, Membership, Timer, send};
-use crate::api::action::Notice;
 use crate::api::boot::Phase;
+use crate::api::notice::Notice;
 use crate::base::backoff::Backoff;
 use crate::base::id::{Incarnation, MemberState, NodeId};
 use crate::base::sorted::SortedMap;

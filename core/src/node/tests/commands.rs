@@ -8,11 +8,12 @@ use std::{format, vec};
 use serde::Deserialize;
 use serde::de::value::{Error, StrDeserializer};
 
-use crate::api::action::{Action, Notice};
+use crate::api::action::Action;
 use crate::api::command::{Admission, Broadcast, Command, Query, Write};
 use crate::api::config::{Config, ElectionMode};
 use crate::api::discovery::Discovery;
 use crate::api::event::Event;
+use crate::api::notice::Notice;
 use crate::api::reply::Reply;
 use crate::base::id::{MessageId, NodeId};
 use crate::base::limits::{

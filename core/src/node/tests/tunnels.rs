@@ -2,9 +2,9 @@
 
 use std::{format, vec};
 
-use crate::api::action::Notice;
 use crate::api::command::{Broadcast, Command, Write};
 use crate::api::config::{Config, ElectionMode};
+use crate::api::notice::Notice;
 use crate::base::id::NodeId;
 use crate::membership::quorum::{Roster, RosterChange, Seat};
 use crate::tests::lan::{Lan, boot};

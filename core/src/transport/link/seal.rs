@@ -21,8 +21,8 @@ use core::time::Duration;
 use serde::Serialize;
 
 use super::outbox::{Entry, Outbox, UnfinishedDatagram};
-use crate::api::action::Notice;
 use crate::api::keyring::{KeyChange, KeyEntry, Keyring, Rotation};
+use crate::api::notice::Notice;
 use crate::base::id::NodeId;
 use crate::base::key_id::KeyId;
 use crate::base::time::Time;

@@ -5,10 +5,10 @@ use std::format;
 use std::vec::Vec;
 
 use super::lease_config;
-use crate::api::action::Notice;
 use crate::api::boot::{Boot, Phase};
 use crate::api::command::Command;
 use crate::api::config::Config;
+use crate::api::notice::Notice;
 use crate::base::id::{NodeId, Slot};
 use crate::coordination::election::WaitReason;
 use crate::membership::quorum::{RosterChange, Voters};

@@ -107,6 +107,21 @@ fn contended_lock_changes_hands_without_rounds() {
 
 // Rule E38.
 #[test]
+fn rounds_do_not_grow_with_the_renewed_locks() {
+    let mut lan = cluster();
+    for (id, number) in (1..=4).flat_map(|id| (0..900).map(move |number| (id, number))) {
+        lan.command(id, Command::Lock(format!("lock-{id}-{number}")));
+    }
+    lan.run(5_000);
+
+    let before = lan.renewals();
+    lan.run(5_000);
+    assert!(lan.renewals() - before <= 40, "{} rounds in five seconds", lan.renewals() - before);
+    assert!(lan.holder("lock-4-899").is_some());
+}
+
+// Rule E38.
+#[test]
 fn renewals_of_many_locks_share_rounds_that_omit_the_summary() {
     let mut lan = cluster();
     for number in 0..500 {

@@ -5,10 +5,10 @@ use std::string::String;
 use std::vec::Vec;
 
 use super::{Cluster, node_ids, roster_of};
-use crate::api::action::Notice;
 use crate::api::command::{Answer, Command};
 use crate::api::error::Rejected;
 use crate::api::event::Event;
+use crate::api::notice::Notice;
 use crate::base::id::NodeId;
 use crate::coordination::admin::{AdminError, AdminOp, AdminRequest, AdminResponse};
 use crate::coordination::registers::Recovery;

@@ -3,8 +3,8 @@
 use core::time::Duration;
 
 use super::Cluster;
-use crate::api::action::Notice;
 use crate::api::command::{Command, Expect};
+use crate::api::notice::Notice;
 use crate::base::sorted::SortedMap;
 use crate::coordination::registers::{RegisterError, RegisterRequest, RegisterResponse};
 

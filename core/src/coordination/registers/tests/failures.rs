@@ -3,11 +3,11 @@
 use core::time::Duration;
 
 use super::{Cluster, RegisterResult, config, node_ids, roster_of, unavailable};
-use crate::api::action::Notice;
 use crate::api::archive::ArchiveTag;
 use crate::api::command::Command;
 use crate::api::error::Rejected;
 use crate::api::event::Event;
+use crate::api::notice::Notice;
 use crate::base::id::{NodeId, Slot};
 use crate::coordination::registers::RegisterState::{NeedsRecovery, NoLeader, WaitingFor};
 use crate::coordination::registers::{LogLoss, Recovery, RegisterError, RegisterRequest, RegisterResponse};

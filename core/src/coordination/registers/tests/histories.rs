@@ -3,9 +3,9 @@
 use std::vec::Vec;
 
 use super::{Cluster, node_ids, roster_of, unavailable};
-use crate::api::action::Notice;
 use crate::api::command::Command;
 use crate::api::error::Rejected;
+use crate::api::notice::Notice;
 use crate::base::id::NodeId;
 use crate::coordination::registers::RegisterState::NeedsRecovery;
 use crate::coordination::registers::{Recovery, RegisterRequest, RegisterResponse};

@@ -7,8 +7,8 @@ use std::{format, vec};
 
 use super::retries::with_env;
 use super::{Cluster, RegisterResult, unavailable};
-use crate::api::action::Notice;
 use crate::api::command::{Answer, Command};
+use crate::api::notice::Notice;
 use crate::base::id::NodeId;
 use crate::base::limits::{REGISTER_CAPACITY_MAX, REGISTER_REQUESTS_MAX};
 use crate::base::sorted::SortedMap;

@@ -9,10 +9,10 @@ use std::vec::Vec;
 use std::{format, vec};
 
 use super::history::{Call, assert_linearizable};
-use crate::api::action::Notice;
 use crate::api::command::Expect;
 use crate::api::config::RegistersConfig;
 use crate::api::generation::Generation;
+use crate::api::notice::Notice;
 use crate::api::slot_write::{MemorySlots, SlotWrite};
 use crate::api::write::Write;
 use crate::base::id::{NodeId, Slot, Version};

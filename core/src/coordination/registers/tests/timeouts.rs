@@ -3,8 +3,8 @@
 use core::time::Duration;
 
 use super::Cluster;
-use crate::api::action::Notice;
 use crate::api::command::Command;
+use crate::api::notice::Notice;
 use crate::coordination::registers::{RegisterError, RegisterRequest};
 
 fn put_within(value: &str, millis: u64) -> Command {

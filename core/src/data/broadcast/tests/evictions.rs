@@ -5,9 +5,9 @@ use std::format;
 use std::vec::Vec;
 
 use super::{config, lan};
-use crate::api::action::Notice;
 use crate::api::command::{Broadcast, Command};
 use crate::api::config::{BroadcastConfig, Config};
+use crate::api::notice::Notice;
 use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::Kind;
 

@@ -3,9 +3,9 @@
 use core::time::Duration;
 use std::vec;
 
-use crate::api::action::Notice;
 use crate::api::command::{Broadcast, Command, Write};
 use crate::api::config::Config;
+use crate::api::notice::Notice;
 use crate::base::id::NodeId;
 use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::Kind;

@@ -7,9 +7,9 @@ use std::string::ToString as _;
 
 use proptest::prelude::*;
 
-use crate::api::action::Notice;
 use crate::api::command::{Command, Write};
 use crate::api::config::Config;
+use crate::api::notice::Notice;
 use crate::base::key::Key;
 use crate::base::time::Time;
 use crate::data::kv::entry::Entry;

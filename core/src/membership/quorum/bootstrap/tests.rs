@@ -4,10 +4,10 @@ use std::vec::Vec;
 
 use core::time::Duration;
 
-use crate::api::action::Notice;
 use crate::api::boot::Boot;
 use crate::api::command::Command;
 use crate::api::config::{Config, ElectionMode};
+use crate::api::notice::Notice;
 use crate::base::id::{NodeId, Slot};
 use crate::coordination::election::Leadership;
 use crate::membership::quorum::{RosterChange, Voters};

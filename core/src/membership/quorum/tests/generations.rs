@@ -7,11 +7,11 @@ use std::string::ToString;
 use std::vec::Vec;
 
 use super::voters;
-use crate::api::action::Notice;
 use crate::api::command::{Command, Write};
 use crate::api::config::Config;
 use crate::api::error::Rejected;
 use crate::api::generation::{Generation, Generations};
+use crate::api::notice::Notice;
 use crate::base::id::{NodeId, Slot};
 use crate::membership::quorum::{QuorumState, Reason, Roster, RosterChange, RosterVersion, Tally};
 use crate::node::Node;

@@ -6,10 +6,10 @@ use core::time::Duration;
 
 use serde::Serialize;
 
-use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
 use crate::api::error::{Field, Rejected};
+use crate::api::notice::Notice;
 use crate::base::id::{NodeId, PingId};
 use crate::base::limits::PINGS_MAX;
 use crate::base::time::Time;

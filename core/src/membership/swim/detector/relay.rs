@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use serde::Serialize;
 
-use crate::api::action::Notice;
+use crate::api::notice::Notice;
 use crate::base::id::NodeId;
 use crate::base::limits::RELAYS_MAX;
 use crate::base::time::Time;

@@ -10,11 +10,11 @@ use core::time::Duration;
 use serde::Serialize;
 
 use super::join_targets::ensure_reachable;
-use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Answer;
 use crate::api::discovery::Discovery;
 use crate::api::error::Rejected;
+use crate::api::notice::Notice;
 use crate::base::limits::SEEDS_MAX;
 use crate::membership::swim::{Membership, Timer};
 use crate::transport::context::Ctx;

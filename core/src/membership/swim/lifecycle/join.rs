@@ -18,9 +18,9 @@ use core::net::SocketAddr;
 
 use super::join_targets::{JoinTarget, TRIES_MIN, TemporaryPortDatagram};
 use super::multicast::is_multicast_join;
-use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::error::Field;
+use crate::api::notice::Notice;
 use crate::base::id::{MemberState, NodeId, is_multicast_or_broadcast, is_reachable};
 use crate::membership::swim::id_claim::identity::UpdateWithBoot;
 use crate::membership::swim::own_addr::UNKNOWN_ADDR;

@@ -226,7 +226,7 @@ mod tests {
         assert!(lan.nodes[&1].phase() == Phase::Running && !lan.nodes[&1].is_joined());
         lan.command(1, Command::Broadcast(crate::api::command::Broadcast::new("news", "hello")));
         lan.run(60_000);
-        let is_failure = |notice: &_| matches!(notice, crate::api::action::Notice::SeedSilent { .. });
+        let is_failure = |notice: &_| matches!(notice, crate::api::notice::Notice::SeedSilent { .. });
         assert!(!lan.notices.iter().any(|(_, notice)| is_failure(notice)), "{:?}", lan.notices);
 
         start(&mut lan, 2, &Config::lan("test"));

@@ -3,11 +3,11 @@
 use std::vec::Vec;
 
 use super::support::converged;
-use crate::api::action::Notice;
 use crate::api::command::{Admission, Broadcast, Command};
 use crate::api::config::Config;
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
+use crate::api::notice::Notice;
 use crate::base::id::{MemberState, NodeId};
 use crate::membership::quorum::{Roster, RosterChange, Seat};
 use crate::membership::swim::detector::link_monitor::LinkMonitor;

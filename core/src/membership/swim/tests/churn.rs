@@ -3,9 +3,9 @@
 use core::ops::Range;
 
 use super::support::{deliver, live_and_gone, record, table, verdict};
-use crate::api::action::Notice;
 use crate::api::command::{Broadcast, Command};
 use crate::api::member::MemberChange;
+use crate::api::notice::Notice;
 use crate::base::id::{Incarnation, Rank};
 use crate::membership::quorum::{Roster, RosterChange, Seat};
 use crate::membership::swim::*;

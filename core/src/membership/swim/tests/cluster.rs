@@ -3,11 +3,11 @@
 
 use core::time::Duration;
 
-use crate::api::action::Notice;
 use crate::api::command::{Admission, Command};
 use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
+use crate::api::notice::Notice;
 use crate::base::id::Incarnation;
 use crate::membership::swim::*;
 use crate::node::Node;

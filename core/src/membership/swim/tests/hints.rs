@@ -3,9 +3,9 @@
 use core::time::Duration;
 use std::vec::Vec;
 
-use crate::api::action::Notice;
 use crate::api::command::Command;
 use crate::api::config::Config;
+use crate::api::notice::Notice;
 use crate::base::id::Slot;
 use crate::node::readiness::Readiness;
 use crate::tests::lan::{Lan, addr, boot};

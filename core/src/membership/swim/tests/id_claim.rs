@@ -3,9 +3,9 @@
 use core::time::Duration;
 
 use super::support::{converged, forged_datagram, table};
-use crate::api::action::Notice;
 use crate::api::command::{Answer as CommandResult, Command};
 use crate::api::event::Event;
+use crate::api::notice::Notice;
 use crate::base::id::{Incarnation, Rank};
 use crate::membership::swim::updates::accusation_of;
 use crate::membership::swim::*;

@@ -2,12 +2,12 @@
 
 use core::time::Duration;
 
-use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Command;
 use crate::api::config::Config;
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
+use crate::api::notice::Notice;
 use crate::tests::lan::{Lan, addr};
 
 /// Makes all but the first `staying` members leave at intervals of `interval` milliseconds, and then runs for

@@ -1,9 +1,9 @@
 //! Members that are unreachable at their advertised address (rules A6, B16, B17 and B18).
 
 use super::support::{table, verdict};
-use crate::api::action::Notice;
 use crate::api::command::Command;
 use crate::api::event::Event;
+use crate::api::notice::Notice;
 use crate::api::route::Route;
 use crate::membership::swim::*;
 use crate::tests::lan::{Lan, addr, with_ctx};

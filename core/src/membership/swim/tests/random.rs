@@ -4,11 +4,11 @@ use core::time::Duration;
 use std::string::{String, ToString as _};
 use std::vec;
 
-use crate::api::action::Notice;
 use crate::api::command::{Admission, Command};
 use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
+use crate::api::notice::Notice;
 use crate::base::rng::Stream;
 use crate::base::sorted::SortedSet;
 use crate::membership::swim::*;

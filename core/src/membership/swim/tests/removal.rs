@@ -3,11 +3,11 @@
 use core::time::Duration;
 
 use super::support::{converged, datagram};
-use crate::api::action::Notice;
 use crate::api::boot::Phase;
 use crate::api::command::Command;
 use crate::api::config::Config;
 use crate::api::event::Event;
+use crate::api::notice::Notice;
 use crate::base::id::{Incarnation, MemberState, NodeId};
 use crate::tests::lan::{Lan, addr, boot};
 use crate::wire::Accused;

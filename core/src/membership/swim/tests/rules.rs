@@ -4,11 +4,11 @@ use core::time::Duration;
 use std::string::ToString as _;
 
 use super::support::{datagram, forged_datagram, live_and_gone, table, verdict};
-use crate::api::action::Notice;
 use crate::api::command::{Admission, Command};
 use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
+use crate::api::notice::Notice;
 use crate::base::id::{Incarnation, Rank};
 use crate::membership::swim::*;
 use crate::node::Node;

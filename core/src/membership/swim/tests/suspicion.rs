@@ -4,11 +4,12 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::support::{converged, datagram, deliver, membership_mut, table, verdict};
-use crate::api::action::{Action, Notice};
+use crate::api::action::Action;
 use crate::api::command::{Admission, Command};
 use crate::api::config::Hearsay;
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
+use crate::api::notice::Notice;
 use crate::base::id::Incarnation;
 use crate::membership::quorum::{Roster, RosterChange, Seat};
 use crate::membership::swim::*;

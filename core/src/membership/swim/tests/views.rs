@@ -5,11 +5,12 @@ use std::vec;
 
 use super::support::{converged, deliver, record, table, verdict};
 use super::suspicion::flap;
-use crate::api::action::{Action, Notice};
+use crate::api::action::Action;
 use crate::api::command::{Admission, Command};
 use crate::api::config::AdmissionPolicy;
 use crate::api::event::Event;
 use crate::api::member::MemberChange;
+use crate::api::notice::Notice;
 use crate::base::id::{Incarnation, Rank};
 use crate::membership::swim::*;
 use crate::tests::lan::{Lan, addr, boot};

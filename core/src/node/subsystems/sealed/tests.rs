@@ -4,12 +4,13 @@ use core::time::Duration;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
-use crate::api::action::{Action, Notice};
+use crate::api::action::Action;
 use crate::api::command::{Broadcast, Command};
 use crate::api::config::Config;
 use crate::api::event::Event;
 use crate::api::keyring::{Key, KeyChange, Keyring};
 use crate::api::member::MemberChange;
+use crate::api::notice::Notice;
 use crate::base::id::{NodeId, Rank};
 use crate::base::key_id::KeyId;
 use crate::base::sorted::SortedMap;

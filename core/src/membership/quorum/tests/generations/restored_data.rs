@@ -5,8 +5,8 @@ use std::format;
 use std::vec::Vec;
 
 use super::{Slots, as_archived, cluster, config, voters};
-use crate::api::action::Notice;
 use crate::api::command::{Command, Write};
+use crate::api::notice::Notice;
 use crate::base::id::{NodeId, Slot};
 use crate::membership::quorum::RosterChange;
 use crate::tests::lan::{Lan, addr, boot};
