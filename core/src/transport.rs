@@ -5,3 +5,4 @@ pub(crate) mod congestion;
 pub(crate) mod context;
 pub(crate) mod link;
 pub(crate) mod reconcile;
+pub(crate) mod uplink;

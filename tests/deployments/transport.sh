@@ -5,7 +5,7 @@
 #
 # Without names, all checks run but `upgrade`, which needs the latest release as OLD_BRUIT. Each one has its own namespaces.
 set -euo pipefail
-checks=(voters outage proxies descriptors slow_link rotation migration thirty nat published_port one_way addresses small_path forgotten_flows)
+checks=(voters outage proxies descriptors slow_link rotation migration thirty nat many_behind_nat gateways published_port one_way addresses small_path forgotten_flows)
 
 if [ -z "${TRANSPORT_CHECK:-}" ]; then
     [ $# -gt 0 ] || { sed -n '2,6s/^# \?//p' "$0" >&2; exit 2; }
@@ -251,7 +251,7 @@ hide_behind_nat() {
         on 9 sh -c 'ip addr add 10.0.0.9/24 dev eth0 && ip link set eth0 up && sysctl -qw net.ipv4.ip_forward=1'
         on 9 nft 'add table ip n; add chain ip n out { type nat hook postrouting priority 100; }; add rule ip n out oif eth0 masquerade'
     fi
-    on "$1" ip link delete eth0
+    on "$1" ip link delete eth0 2>/dev/null || true
     on 9 sh -c "ip link add to$1 up type veth peer name eth0 netns m$1 && ip addr add 192.168.$1.1/24 dev to$1"
     on "$1" sh -c "ip addr add 192.168.$1.2/24 dev eth0 && ip link set eth0 up && ip route add default via 192.168.$1.1"
 }
@@ -283,7 +283,75 @@ nat() {
     for host in 1 2 3 4 5; do sees "$host" 5 alive || fail "m$host does not see all members"; done
 }
 
-# The same without TLS, and with a published port that the member does not advertise.
+# Twenty members can only dial out. They soon stop dialling each other, and stay alive while the voters restart.
+many_behind_nat() {
+    create_certificates
+    create_hosts 8
+    for host in {10..29}; do ip netns add "m$host"; on "$host" ip link set lo up; hide_behind_nat "$host"; done
+    on 9 nft 'add chain ip n across { type filter hook forward priority 0; }; add rule ip n across iif != eth0 oif != eth0 drop'
+
+    start_voters --transport tls "${tls[@]}"
+    for host in {10..29}; do start "$host" --transport tls "${tls[@]}" --join 10.0.0.1:7946; done
+    for host in {10..29}; do within 90 sees "$host" 23 alive; done
+
+    failures() { for host in {10..29}; do ask "$host" stats --format prometheus; done | awk '/^bruit_tcp_dial_failures/ { sum += $2 } END { print sum }'; }
+    sleep 200
+    local before rate
+    before=$(failures)
+    sleep 60
+    rate=$((($(failures) - before) / 60))
+    echo "$rate dials fail each second"
+    [ "$rate" -le 4 ] || fail 'the dials do not back off'
+
+    truncate -s 0 m*.log
+    for host in 1 2 3; do
+        within 60 ask "$host" can-stop
+        stop "$host"
+        start_voter "$host" --transport tls "${tls[@]}"
+        within 60 ask "$host" can-stop
+    done
+    sleep 30
+    ! grep -E 'm[12][0-9] +suspect' m?.log || fail 'a member behind NAT was suspected'
+    exchange 1 10 29
+}
+
+# Three voters advertise public addresses, and have private seeds. Each row is a transport, and what their gateway does
+# with a connection to such an address.
+gateways() {
+    create_certificates
+    create_hosts 4
+    on 4 sysctl -qw net.ipv4.ip_forward=1
+    for host in 1 2 3; do on "$host" ip route add default via 10.0.0.4; done
+
+    local transport rule
+    while read -r transport rule; do
+        on 4 nft "flush ruleset; add table ip g; add chain ip g in { type nat hook prerouting priority -100; }
+            add chain ip g out { type nat hook postrouting priority 100; }; add rule ip g out masquerade
+            add chain ip g early { type filter hook prerouting priority -200; }; add rule ip g $rule"
+        for host in 1 2 3; do
+            local files=()
+            [ "$transport" = tcp ] || files=("${tls[@]}")
+            start_voter "$host" --transport "$transport" "${files[@]}" --advertise "198.51.100.$host:7946"
+        done
+
+        for host in 1 2 3; do within 90 ask "$host" register put ready yes; done
+        exchange 1 2 3
+        hold 2
+        sleep 20
+        release
+        echo "$transport works behind: $rule"
+
+        for host in 1 2 3; do stop "$host" KILL; done
+        rm -r state?
+    done <<'END'
+tls early ip daddr 198.51.100.0/24 drop
+tls early ip daddr 198.51.100.0/24 meta l4proto tcp reject with tcp reset
+tls in dnat to ip daddr map { 198.51.100.1 : 10.0.0.1, 198.51.100.2 : 10.0.0.2, 198.51.100.3 : 10.0.0.3 }
+tcp early ip daddr 198.51.100.0/24 drop
+END
+}
+
+# The same as `nat` without TLS, and with a published port that the member does not advertise.
 published_port() {
     create_hosts 4
     hide_behind_nat 4

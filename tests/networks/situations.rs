@@ -75,7 +75,8 @@ struct Report {
 
 impl Report {
     fn known_cause(&self) -> Option<&'static str> {
-        known::cause_of(self.situation.seed).filter(|_| self.outcome.verdict == Verdict::Stuck)
+        known::cause_of(self.situation.seed, &self.outcome.subjects)
+            .filter(|_| self.outcome.verdict == Verdict::Stuck)
     }
 
     /// Beside a baseline, only a regression or a panic fails. An older fault is listed, but is not this

@@ -74,6 +74,11 @@ pub struct Boot {
     ///
     /// Default `false`: a voter without a disk counts as wiped at each start. The drivers set it.
     pub votes_only_with_disk: bool,
+    /// Whether the driver sends each datagram that exceeds [`Config::mtu`](crate::Config::mtu) whole or not at all. The
+    /// node then probes for larger datagrams on the paths that carry many requests (rule J12).
+    ///
+    /// Default `false`: no datagram exceeds the setting. The drivers set it for a UDP socket on Linux.
+    pub forbids_fragmentation: bool,
     /// The last contents of the slots that were ever written, or `None` if the node has no disk.
     pub(crate) restored: Option<Vec<(Slot, Vec<u8>)>>,
 }
@@ -92,6 +97,7 @@ impl Boot {
             epoch,
             seed,
             votes_only_with_disk: false,
+            forbids_fragmentation: false,
             restored: None,
         }
     }

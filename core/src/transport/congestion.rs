@@ -73,6 +73,31 @@ pub(crate) struct Echo {
     pub(crate) lost: Vec<u64>,
 }
 
+/// The bytes that a path has sent, and those whose fate it has learned.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
+pub(super) struct Fates {
+    pub(super) sent: u32,
+    pub(super) delivered: u32,
+    pub(super) lost: u32,
+}
+
+impl Fates {
+    pub(super) fn resolved(self) -> u64 {
+        u64::from(self.delivered) + u64::from(self.lost)
+    }
+
+    pub(super) const fn add(&mut self, other: Self) {
+        self.sent = self.sent.saturating_add(other.sent);
+        self.delivered = self.delivered.saturating_add(other.delivered);
+        self.lost = self.lost.saturating_add(other.lost);
+    }
+}
+
+fn add_bytes(count: &mut u32, bytes: u64) {
+    *count = count.saturating_add(u32::try_from(bytes).unwrap_or(u32::MAX));
+}
+
 /// The congestion state of the path to one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "replay", derive(serde::Deserialize))]
@@ -112,6 +137,9 @@ pub(crate) struct Path {
     expected_round_trip: Duration,
     window: Window,
     black_hole: BlackHoleDetector,
+    /// What the uplink's budget has not counted yet, and when the latest lost datagram was sent.
+    fates: Fates,
+    lost_sent_at: Time,
 }
 
 /// The state of the path, as its caller sees it.
@@ -276,6 +304,7 @@ impl Path {
         self.expire_unrecorded(now);
 
         let bytes = bytes as u64;
+        add_bytes(&mut self.fates.sent, bytes);
         self.in_flight += bytes;
         self.unrecorded += bytes;
         self.unmarked += bytes;
@@ -287,6 +316,16 @@ impl Path {
         // Spread the data over the round trip, so that it does not overflow a short queue.
         let pause = self.window.time_for(bytes, self.expected_round_trip);
         self.resumes_at = (self.resumes_at.max(now - BURST_TIME) + pause).min(now + SILENCE_MAX);
+    }
+
+    /// Returns the bytes since the last call. Losses from before `since` are omitted.
+    pub(super) fn take_fates(&mut self, since: Time) -> Fates {
+        let fates = core::mem::take(&mut self.fates);
+        if self.lost_sent_at < since { Fates { lost: 0, ..fates } } else { fates }
+    }
+
+    pub(super) fn pause_until(&mut self, time: Time) {
+        self.resumes_at = self.resumes_at.max(time);
     }
 
     /// Stops counting short datagrams that have long left the network, so that a trickle costs no echoes. A
@@ -411,10 +450,13 @@ impl Path {
             self.window.on_round_trip(round_trip, echoed_number, flight);
         }
 
+        // A late report also covers the data that the caller has given up, which may never have arrived.
+        let recent = now - round_trip - self.timeout();
         for (record, number) in self.records.iter_mut().zip(self.first_record..=echoed_number) {
             if !record.has_arrived && (number == echoed_number || has_arrived(record)) {
                 let usage = if number < self.used_end { Usage::Used } else { Usage::Underused };
                 self.window.on_delivered(record.bytes, number, usage);
+                add_bytes(&mut self.fates.delivered, if record.sent >= recent { record.bytes } else { 0 });
                 self.in_flight -= core::mem::take(&mut record.bytes);
                 record.has_arrived = true;
             }
@@ -441,6 +483,8 @@ impl Path {
             } else if number < echoed_number && record.sent + self.reordering() <= echoed.sent {
                 self.black_hole.on_lost(record.size);
                 lost.push(number);
+                self.lost_sent_at = record.sent;
+                add_bytes(&mut self.fates.lost, if ends_outage { 0 } else { record.bytes });
 
                 // Neither an outage nor a sender that cannot fill its datagrams measures the capacity.
                 if !ends_outage && record.size != DatagramSize::Tiny {

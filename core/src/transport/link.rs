@@ -29,6 +29,7 @@ use crate::api::keyring::Keyring;
 use crate::api::stats::Stats;
 use crate::base::id::{Incarnation, NodeId};
 use crate::base::time::Time;
+use crate::transport::uplink::Uplink;
 use crate::wire::{self, Datagram, HeaderPrefix, Message};
 
 /// The header fields, latest sequence number and encryption state for this process's datagrams.
@@ -44,12 +45,25 @@ pub(crate) struct Link {
     mtu: u16,
     /// The encryption state, or `None` if this node has never had a key.
     pub(crate) seal: Option<Box<Seal>>,
+    pub(crate) uplink: Uplink,
+    /// Whether the driver drops a datagram above `mtu` that its path cannot carry whole (rule J12).
+    pub(crate) forbids_fragmentation: bool,
 }
 
 impl Link {
     pub(crate) fn new(cluster: u64, id: NodeId, incarnation: Incarnation, boot: u64, mtu: u16) -> Self {
         let prefix = HeaderPrefix::new(cluster, id, incarnation, boot);
-        Self { cluster, id, boot, prefix, sequence: 0, mtu, seal: None }
+        Self {
+            cluster,
+            id,
+            boot,
+            prefix,
+            sequence: 0,
+            mtu,
+            seal: None,
+            uplink: Uplink::new(),
+            forbids_fragmentation: false,
+        }
     }
 
     /// Returns the boot number of this process.
@@ -160,7 +174,18 @@ impl Link {
         receiver: NodeId,
         out: &'a mut Outbox,
     ) -> DatagramWriter<'a> {
+        self.datagram_within(self.mtu, to, receiver, out)
+    }
+
+    /// Begins a datagram for a path whose MTU differs from the setting.
+    pub(crate) fn datagram_within<'a>(
+        &mut self,
+        mtu: u16,
+        to: SocketAddr,
+        receiver: NodeId,
+        out: &'a mut Outbox,
+    ) -> DatagramWriter<'a> {
         self.sequence += 1;
-        out.datagram(to, receiver, &self.prefix, self.sequence, self.mtu)
+        out.datagram(to, receiver, &self.prefix, self.sequence, mtu)
     }
 }

@@ -141,3 +141,24 @@ impl<'a> Body<'a> for ChannelFrame<'a> {
         self.echoes.iter().try_for_each(|echo| write!(f, " echo {}", u32::from_le_bytes(*echo)))
     }
 }
+
+/// Zeros that fill a probe of a path's MTU (rule J12). The receiver ignores them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Padding {
+    /// The number of bytes.
+    pub len: usize,
+}
+
+impl Body<'_> for Padding {
+    fn decode(body: Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self { len: body.remaining() })
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.resize(out.len() + self.len, 0);
+    }
+
+    fn print(&self, name: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{name} of {} bytes", self.len)
+    }
+}

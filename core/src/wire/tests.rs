@@ -293,6 +293,7 @@ fn check_leases_locks_and_forwarding(golden: &mut GoldenChecker) {
     golden.check(frame, "channel has <4 piece 10 marker 5 echo 6",
         "a0 3d00 0100000000000000 0200000000000000 0300000000000000 0400000000000000 05000000 01 01 06000000 \
          4000000000000000 0700 00 01 09000000 0100 aa");
+    golden.check(Padding { len: 2 }, "padding of 2 bytes", "a1 0200 0000");
 }
 
 #[test]

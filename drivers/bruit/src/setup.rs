@@ -160,6 +160,7 @@ impl Setup {
         if !self.has_gso {
             socket.disable_gso();
         }
+        self.settings.forbids_fragmentation = socket.forbid_fragmentation_above(self.settings.config.mtu);
 
         let bound = socket.local();
         let mut addr = canonical(self.advertise.unwrap_or(bound));

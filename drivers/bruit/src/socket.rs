@@ -9,11 +9,12 @@ pub(crate) mod membership;
 pub(crate) mod multicast;
 pub(crate) mod new_port;
 pub(crate) mod trace;
+mod unfragmented;
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, UdpSocket};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use socket2::{Domain, Protocol, Type};
@@ -70,6 +71,8 @@ pub(crate) struct NodeSocket {
     prefers_v4: bool,
     /// Whether the kernel supports GSO and the application has not disabled it.
     uses_gso: bool,
+    /// Longer datagrams are not fragmented. The lock is held while the socket has that option.
+    fragmented_bytes_max: Option<(usize, Arc<Mutex<()>>)>,
 }
 
 impl NodeSocket {
@@ -101,12 +104,20 @@ impl NodeSocket {
             group: None,
             prefers_v4: false,
             uses_gso,
+            fragmented_bytes_max: None,
         })
     }
 
     /// Sends each datagram with its own system call from now on.
     pub(crate) const fn disable_gso(&mut self) {
         self.uses_gso = false;
+    }
+
+    /// Sends the datagrams above `mtu` whole or not at all from now on. Returns whether this socket can do that.
+    pub(crate) fn forbid_fragmentation_above(&mut self, mtu: u16) -> bool {
+        let is_supported = unfragmented::IS_SUPPORTED && self.is_os_socket();
+        self.fragmented_bytes_max = is_supported.then(|| (mtu.into(), Arc::default()));
+        is_supported
     }
 
     /// Wraps the socket of an application or of a runtime.
@@ -126,6 +137,7 @@ impl NodeSocket {
             group: None,
             prefers_v4: false,
             uses_gso: false,
+            fragmented_bytes_max: None,
         })
     }
 
@@ -148,6 +160,7 @@ impl NodeSocket {
         Self {
             socket: Backend::Detached,
             group: None,
+            fragmented_bytes_max: None,
             default_scope: Arc::clone(&self.default_scope),
             ..*self
         }
@@ -315,6 +328,14 @@ impl NodeSocket {
     }
 
     pub(crate) fn send(&self, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
+        if let Some((_, turn)) = self.fragmented_bytes_max.as_ref().filter(|(max, _)| bytes.len() > *max) {
+            // The node expects such a datagram to be lost, so a failure is no send error.
+            let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
+            let socket = self.system()?;
+            _ = unfragmented::with(socket, to, || socket.send_to(bytes, self.os_destination(to)));
+            return Ok(());
+        }
+
         match &self.socket {
             Backend::System(socket) => socket.send_to(bytes, self.os_destination(to)),
             Backend::Detached => Err(io::ErrorKind::NotConnected.into()),

@@ -162,6 +162,66 @@ fn ten_times_the_capacity_of_a_thin_link_starves_no_other_protocol() -> Checked 
     Ok(())
 }
 
+// Rule G11.
+#[test]
+#[ignore = "long"]
+fn requests_to_many_owners_fill_a_thin_uplink_without_flooding_it() -> Checked {
+    const OWNERS: u32 = 16;
+    const KBIT: u32 = 400;
+    const BYTES: u32 = 3_000;
+    let mut service = Service::new(1, 1 + OWNERS, millis(80))?;
+    service.sim.apply(Op::OpenShards { name: "spread".into(), count: 64, min_members: 1, ttl: None })?;
+    service.sim.command(SENDER, Command::OpenShards(ShardSet::new("spread", 64).weight(0)))?;
+    service.sim.run_for(secs(20))?;
+    service.sim.apply(Op::LinkRate { node: SENDER, kbit: KBIT, queue_bytes: 5_000 })?;
+
+    let capacity = capacity(KBIT, BYTES);
+    for number in 0..2 * capacity * 30 {
+        let request = ShardRequest::new("spread", number.to_le_bytes(), vec![7; BYTES as usize]);
+        service.sim.command(SENDER, Command::Request(request.within(secs(1))))?;
+        service.sim.run_for(secs(1) / (2 * capacity))?;
+    }
+
+    let stats = service.node(SENDER).requests().stats();
+    println!("{stats:?}");
+    assert!(
+        stats.succeeded >= u64::from(capacity) * 30 * 2 / 3 && stats.unknown <= stats.succeeded / 8,
+        "{stats:?}"
+    );
+    Ok(())
+}
+
+// Rule J12.
+#[test]
+fn datagrams_follow_the_mtu_of_their_path_in_both_directions() -> Checked {
+    let mut service = Service::new(1, VOTERS, millis(2))?;
+    service.sim.command(SENDER, Command::Lock("job".into()))?;
+
+    // A jumbo frame has room for eight pieces.
+    for (mtu, bytes_per_datagram) in [(8_972, 4_000..8_972), (1_472, 0..1_472), (8_972, 4_000..8_972)] {
+        let link = Link { mtu, ..Link::with_delay(Delay::Constant(millis(1))) };
+        service.sim.set_network(NetworkConfig::uniform(link))?;
+        service.sim.run_for(millis(1_500))?;
+
+        let before = service.node(SENDER).stats().clone();
+        for key in 0..40 {
+            service.send(SENDER, key, 65_000)?;
+            service.sim.run_for(millis(3))?;
+        }
+        service.sim.run_for(millis(100))?;
+
+        let sender = service.node(SENDER);
+        let stats = sender.stats();
+        let mean = (stats.bytes_sent - before.bytes_sent) / (stats.datagrams_sent - before.datagrams_sent);
+        assert!(bytes_per_datagram.contains(&mean), "{mean} bytes at an MTU of {mtu}");
+    }
+
+    service.sim.run_for(secs(1))?;
+    assert_eq!(service.node(SENDER).requests().stats().succeeded, 120);
+    assert_eq!(*service.disruptions.borrow(), [""; 0]);
+    Ok(())
+}
+
 // Rule J6.
 #[test]
 #[ignore = "deep"]

@@ -205,6 +205,7 @@ fn try_judge(situation: &Situation, variation: Variation) -> Result<Outcome, Out
             calm_traffic: measurement.traffic,
             fill: rounded(fill),
             details,
+            subjects: Vec::new(),
         });
     }
 
@@ -218,7 +219,8 @@ fn try_judge(situation: &Situation, variation: Variation) -> Result<Outcome, Out
     };
 
     let details = format!("{}; {:?}", describe(&symptoms), service.meter.notes);
-    Ok(Outcome { verdict, calm_traffic: measurement.traffic, fill: rounded(fill), details })
+    let subjects = symptoms.iter().map(|symptom| symptom.subject).collect();
+    Ok(Outcome { verdict, calm_traffic: measurement.traffic, fill: rounded(fill), details, subjects })
 }
 
 /// Runs the events. Returns the time from their end to the recovery, and the last symptoms.

@@ -5,6 +5,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::meter::Traffic;
+use super::symptom::Subject;
 
 /// Why a cluster that has not recovered shows no fault of the recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,18 +70,21 @@ pub(super) struct Outcome {
     pub(super) fill: f64,
     /// The last symptoms, and the errors that the applications have seen.
     pub(super) details: String,
+    /// What the last symptoms were about.
+    #[serde(default)]
+    pub(super) subjects: Vec<Subject>,
 }
 
 impl Outcome {
     /// Returns the outcome of a run that has not measured a calm cluster.
     pub(super) fn new(verdict: Verdict, details: String) -> Self {
-        Self { verdict, calm_traffic: Traffic::default(), fill: 0.0, details }
+        Self { verdict, calm_traffic: Traffic::default(), fill: 0.0, details, subjects: Vec::new() }
     }
 }
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { verdict, calm_traffic, fill, details } = self;
+        let Self { verdict, calm_traffic, fill, details, .. } = self;
         write!(
             f,
             "{verdict} (calm: {:.0} kB/s, busiest link {:.0} %)",

@@ -4,7 +4,7 @@ use core::fmt;
 
 use super::load::LoadKind;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(super) enum Subject {
     Readiness,
     /// The data at rest.

@@ -23,7 +23,7 @@ const QUEUE_BYTES: usize = 3 << 20;
 /// A connection that carries data is polled this often. A proxy would defeat `TCP_USER_TIMEOUT`.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A peer that has returned no datagram for this long can probably dial this member again.
-const REPLY_MEMORY: Duration = Duration::from_secs(120);
+pub(super) const REPLY_MEMORY: Duration = Duration::from_secs(120);
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 22;
 
@@ -49,6 +49,8 @@ pub(super) struct Dialled {
     pub(super) replied_at: Option<Instant>,
     /// Whether the other end has reported that it can neither dial this member nor reply here.
     pub(super) is_one_way: bool,
+    /// Whether the greeting says that this member cannot be dialled.
+    pub(super) greets_as_unreachable: bool,
     has_greeted: bool,
     decoder: ReplyDecoder,
 }
@@ -137,6 +139,7 @@ impl Connection {
             spare_opened_at: None,
             replied_at: None,
             is_one_way: false,
+            greets_as_unreachable: false,
             has_greeted: false,
             decoder: ReplyDecoder::default(),
         };
@@ -246,7 +249,13 @@ impl Connection {
             sender.set_ip(local.ip());
         }
 
-        let greeting = Greeting { sender, dialled: dialled.to, process: hub.process };
+        let greeting = Greeting {
+            sender,
+            dialled: dialled.to,
+            process: hub.process,
+            bound: Some(SocketAddr::new(local.ip(), hub.local.port())).filter(|bound| *bound != sender),
+            is_unreachable: dialled.greets_as_unreachable,
+        };
         frames::put(&mut self.stream.unwritten, &greeting.encode());
         frames::put(&mut self.stream.unwritten, &[]);
         dialled.has_greeted = true;
@@ -352,7 +361,14 @@ impl Connection {
                 Frame::Greeting(greeting) => {
                     let local = canonical(self.stream.socket.local_addr()?);
                     let sender = sender_of(&greeting, accepted.source, local, hub);
-                    accepted.greeting = Some(Greeting { sender, ..greeting });
+
+                    // The address is the sender's own only if no gateway or proxy has replaced the source.
+                    let source = accepted.source;
+                    let bound = greeting
+                        .bound
+                        .filter(|bound| bound.ip() == source.ip() && !source.ip().is_loopback());
+                    let bound = bound.map(|bound| with_port(source, bound.port()));
+                    accepted.greeting = Some(Greeting { sender, bound, ..greeting });
 
                     let is_direct = greeting.has_dialled(hub.advertised.unwrap_or(local));
                     self.state = State::Confirmed(if is_direct { Answer::Direct } else { Answer::Alias });
@@ -378,4 +394,10 @@ fn sender_of(greeting: &Greeting, source: SocketAddr, local: SocketAddr, hub: &H
         sender.set_scope_id(if sender.ip().is_unicast_link_local() { source.scope_id() } else { 0 });
     }
     sender
+}
+
+/// Keeps the scope of an IPv6 address.
+const fn with_port(mut addr: SocketAddr, port: u16) -> SocketAddr {
+    addr.set_port(port);
+    addr
 }

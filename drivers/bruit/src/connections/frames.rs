@@ -11,8 +11,11 @@ pub(super) const FRAME_BYTES_MAX: usize = u16::MAX as usize;
 /// A greeting's length therefore starts with 0, which distinguishes it from a TLS handshake.
 const GREETING_BYTES_MAX: usize = 255;
 const GREETING_PREFIX: &str = "bruit-tcp/1 ";
-/// The last field of a greeting. Without it, a member of 0.2.0 returns no datagrams over the connection.
+/// The fourth field of a greeting. Without it, a member of 0.2.0 returns no datagrams over the connection.
 const REPLIES_OFFER: &str = "replies";
+/// The optional fields that follow it.
+const BOUND_PREFIX: &str = "bound=";
+const UNREACHABLE: &str = "unreachable";
 
 /// Ends a connection whose transport the receiver does not accept. No TLS record starts with this byte.
 pub(super) const OTHER_TRANSPORT: u8 = 2;
@@ -45,6 +48,10 @@ pub(super) struct Greeting {
     pub(super) dialled: SocketAddr,
     /// A random number, by which a process recognises a connection to itself.
     pub(super) process: u64,
+    /// The address of the sender's listener on its own host, if it advertises another one.
+    pub(super) bound: Option<SocketAddr>,
+    /// Whether another member has recently been unable to dial the sender.
+    pub(super) is_unreachable: bool,
 }
 
 impl Greeting {
@@ -55,9 +62,14 @@ impl Greeting {
 
     pub(super) fn encode(&self) -> Vec<u8> {
         // The scope of an IPv6 address has no meaning on another host.
-        let [sender, dialled] =
-            [self.sender, self.dialled].map(|addr| SocketAddr::new(addr.ip(), addr.port()));
-        format!("{GREETING_PREFIX}{sender} {dialled} {} {REPLIES_OFFER}", self.process).into_bytes()
+        let unscoped = |addr: SocketAddr| SocketAddr::new(addr.ip(), addr.port());
+        let [sender, dialled] = [self.sender, self.dialled].map(unscoped);
+
+        let mut fields =
+            vec![format!("{GREETING_PREFIX}{sender} {dialled} {} {REPLIES_OFFER}", self.process)];
+        fields.extend(self.bound.map(|bound| format!("{BOUND_PREFIX}{}", unscoped(bound))));
+        fields.extend(self.is_unreachable.then(|| UNREACHABLE.to_owned()));
+        fields.join(" ").into_bytes()
     }
 
     /// Ignores further fields, which a later release may add.
@@ -69,7 +81,16 @@ impl Greeting {
         let sender = addr().filter(|sender: &SocketAddr| !sender.ip().to_canonical().is_unspecified())?;
         let dialled = addr()?;
         let process = fields.next()?.parse().ok()?;
-        Some(Self { sender, dialled, process })
+
+        let bound = fields.clone().find_map(|field| field.strip_prefix(BOUND_PREFIX)?.parse().ok());
+        let bound = bound.map(|addr: SocketAddr| (addr.ip(), addr.port()).into());
+        Some(Self {
+            sender,
+            dialled,
+            process,
+            bound,
+            is_unreachable: fields.any(|field| field == UNREACHABLE),
+        })
     }
 }
 
@@ -215,12 +236,21 @@ mod tests {
     #[test]
     fn frames_follow_a_greeting_with_further_fields() {
         let mut bytes = Vec::new();
-        for frame in [&b"bruit-tcp/1 10.0.0.1:1 10.0.0.2:2 3 replies later"[..], b"", b"data"] {
+        for frame in [
+            &b"bruit-tcp/1 10.0.0.1:1 10.0.0.2:2 3 replies bound=10.0.0.9:1 later unreachable"[..],
+            b"",
+            b"data",
+        ] {
             put(&mut bytes, frame);
         }
 
-        let greeting =
-            Greeting { sender: ([10, 0, 0, 1], 1).into(), dialled: ([10, 0, 0, 2], 2).into(), process: 3 };
+        let greeting = Greeting {
+            sender: ([10, 0, 0, 1], 1).into(),
+            dialled: ([10, 0, 0, 2], 2).into(),
+            process: 3,
+            bound: Some(([10, 0, 0, 9], 1).into()),
+            is_unreachable: true,
+        };
         let frames = Decoder::default().feed(&bytes).expect("valid frames");
         assert_eq!(frames, [Frame::Greeting(greeting), Frame::Poll, Frame::Datagram(b"data".to_vec())]);
 

@@ -3,6 +3,7 @@
 mod callers;
 mod dials;
 mod lanes;
+mod redials;
 mod spare;
 mod sweep;
 
@@ -25,6 +26,7 @@ use crate::base::text::harmless;
 use crate::options::Protocol;
 use callers::{Call, Callers, Route};
 use lanes::Lanes;
+use redials::Redials;
 use spare::needs_spare_at;
 use sweep::STALL_TIMEOUT;
 
@@ -61,8 +63,9 @@ pub(super) struct Worker {
     udp: Option<UdpSocket>,
     connections: HashMap<Token, Connection>,
     outgoing: HashMap<(SocketAddr, Lane), Token>,
-    /// The addresses to which a connection has recently failed.
-    failed_at: HashMap<SocketAddr, Instant>,
+    redials: Redials,
+    /// When any member has last returned a datagram, because it cannot dial this one.
+    replied_at: Option<Instant>,
     lanes: Lanes,
     callers: Callers,
     last_token: Token,
@@ -102,7 +105,8 @@ impl Worker {
             udp,
             connections: HashMap::new(),
             outgoing: HashMap::new(),
-            failed_at: HashMap::new(),
+            redials: Redials::default(),
+            replied_at: None,
             lanes: Lanes::default(),
             callers: Callers::default(),
             last_token: DATAGRAMS,
@@ -275,12 +279,14 @@ impl Worker {
 
         let from = match &connection.end {
             End::Dialled(dialled) => {
-                let &Dialled { to, lane, is_one_way, .. } = dialled;
+                let &Dialled { to, lane, is_one_way, replied_at, .. } = dialled;
+                self.replied_at = self.replied_at.max(replied_at);
                 if !connection.is_waiting() {
                     self.on_answer(to, lane, now);
                 }
                 if is_new {
                     self.callers.on_reached(to);
+                    self.redials.on_reached(to, now);
                     lock(&self.hub.status).on_reached(to);
                 }
                 if is_one_way {
@@ -294,6 +300,7 @@ impl Worker {
                     if connection.stream.session.is_some() { Protocol::Tls } else { Protocol::Tcp };
                 let call = Call { token, greeting, source: accepted.source, protocol };
                 if is_new {
+                    self.redials.on_greeting(greeting.sender, now);
                     self.limit(self.hub.limits.connections, |other| {
                         other.is_incoming() && other.is_confirmed()
                     });
@@ -319,14 +326,16 @@ impl Worker {
         }
 
         // A member may listen where another one's connection comes from. A successful dial takes precedence.
-        let is_shadowed = self.callers.ways_back(sender).next().is_some();
-        if self.callers.start_trial(&call.greeting, now) || is_shadowed {
-            self.dial(sender, Lane::Main, now);
+        for addr in call.greeting.bound.into_iter().chain([sender]) {
+            let is_shadowed = self.callers.ways_back(addr).next().is_some();
+            if self.callers.start_trial(addr, call.greeting.process, now) || is_shadowed {
+                self.dial(addr, Lane::Main, now);
+            }
         }
 
         match route {
             Route::Direct => Ok(sender),
-            Route::Back(source) => Ok(source),
+            Route::Bound(source) | Route::Back(source) => Ok(source),
             Route::OneWay => {
                 lock(&self.hub.status).on_fault(sender, Fault::CannotRespond(call.source.ip()), now, now);
                 Ok(sender)

@@ -37,6 +37,8 @@ pub(crate) struct Settings {
     pub layers: Layers,
     /// Whether the member refuses a vote unless it has a state directory.
     pub votes_only_with_disk: bool,
+    /// Whether the socket sends each datagram above the setting `mtu` whole or not at all.
+    pub forbids_fragmentation: bool,
     /// The directory that persists state across restarts. Without one, nothing is persisted.
     pub state_dir: Option<PathBuf>,
     /// The settings of the journal, which records every event. If `None`, no event is recorded.
@@ -60,6 +62,7 @@ impl Settings {
             config,
             layers: Layers::ALL,
             votes_only_with_disk: false,
+            forbids_fragmentation: false,
             state_dir: None,
             journal: None,
             notices_max: None,
@@ -94,6 +97,7 @@ impl Settings {
         boot.meta = self.meta;
         boot.tags = self.tags;
         boot.votes_only_with_disk = self.votes_only_with_disk;
+        boot.forbids_fragmentation = self.forbids_fragmentation;
 
         // Validate the settings with a throwaway node before touching the disk.
         Node::with_layers(layers, boot.clone(), self.config.clone(), Time::ZERO)?;

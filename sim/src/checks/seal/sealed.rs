@@ -5,6 +5,7 @@ use bruit_core::wire::describe;
 use bruit_core::{KeyId, Keyring};
 
 use crate::checks::context::CheckContext;
+use crate::checks::mtu;
 use crate::kernel::{Check, Happening, Violation};
 
 /// Checks that encrypted members send no plaintext (CF1). The check runs for each datagram of a cluster with
@@ -18,7 +19,9 @@ impl Check<CheckContext<'_>> for Sealed {
         let Some(node) = cx.node(from) else { return Ok(()) };
         cx.count_evaluation();
 
-        let mtu = usize::from(node.config().mtu);
+        let is_long = bytes.len() > node.config().mtu.into();
+        let plain = node.keyring().filter(|_| is_long).and_then(|keyring| keyring.open(bytes).ok());
+        let mtu = mtu::limit_for(plain.as_deref().unwrap_or(bytes), node.config());
         if bytes.len() > mtu {
             let text = format!("an encrypted datagram has {} bytes, above the mtu of {mtu}", bytes.len());
             return cx.fail(from, text);

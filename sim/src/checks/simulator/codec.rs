@@ -3,6 +3,7 @@
 use bruit_core::wire::{self, Message};
 
 use crate::checks::context::CheckContext;
+use crate::checks::mtu;
 use crate::kernel::{Check, Happening, Violation};
 use crate::network::BRUIT_PORT;
 
@@ -41,7 +42,7 @@ impl Check<CheckContext<'_>> for Codec {
         let Some(node) = cx.node(*from) else { return Ok(()) };
         cx.count_evaluation();
 
-        let mtu = usize::from(node.config().mtu);
+        let mtu = mtu::limit_for(bytes, node.config());
         if bytes.len() > mtu {
             let text = format!("sent a datagram of {} bytes, above its mtu of {mtu}", bytes.len());
             return cx.fail(*from, text);

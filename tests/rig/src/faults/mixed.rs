@@ -98,6 +98,7 @@ pub(super) fn plan(seed: u64, size: Size, focus: Focus) -> Plan {
             builder.disturb_procedures();
             builder.impatient_writes();
             builder.register_flood();
+            builder.change_mtus();
         }
     }
 

@@ -3,6 +3,9 @@
 //! Such a member is behind NAT or a firewall. The core then sees the real source of its connection, as it would
 //! over UDP, and validates that address (rule B16). Only datagrams to that source take the connection, so a
 //! greeting cannot divert those to the address that it claims.
+//!
+//! A member whose gateway does not loop its public address back is first tried at the address of its own host, which
+//! is also the source of its datagrams over UDP.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -40,6 +43,8 @@ pub(super) struct Call {
 pub(super) enum Route {
     /// It sends to the address in the greeting.
     Direct,
+    /// It sends to this address, at which the caller listens on its own host.
+    Bound(SocketAddr),
     /// It replies over the connection, which has this address for the core.
     Back(SocketAddr),
     /// It cannot respond.
@@ -85,13 +90,22 @@ impl Callers {
         if self.by_process.len() >= callers_max && !self.by_process.contains_key(&id) {
             return Route::Direct;
         }
-        let new = Caller { heard_at: now, is_tested: false, failures: 0, next_trial_at: now, source: None };
+
+        // A restarted member would otherwise lose the responses to such a caller until two dials have timed out.
+        let failures = if greeting.is_unreachable && protocol == sent { FAILURES_TO_REPLY } else { 0 };
+        let new = Caller { heard_at: now, is_tested: false, failures, next_trial_at: now, source: None };
         let caller = self.by_process.entry(id).or_insert(new);
         caller.heard_at = now;
 
         if caller.failures < FAILURES_TO_REPLY {
             return Route::Direct;
         }
+        if let Some(bound) = greeting.bound {
+            let greeting = Greeting { sender: bound, bound: None, ..greeting };
+            let route = self.on_call(Call { greeting, ..call }, sent, now);
+            return if route == Route::Direct { Route::Bound(bound) } else { route };
+        }
+
         // A reply over another transport could expose what TLS protects.
         if protocol != sent {
             return Route::OneWay;
@@ -116,9 +130,9 @@ impl Callers {
         Some(*caller.source.insert(source))
     }
 
-    /// Returns whether it is time to dial a caller whose dials have failed.
-    pub(super) fn start_trial(&mut self, greeting: &Greeting, now: Instant) -> bool {
-        let caller = self.by_process.get_mut(&(greeting.sender, greeting.process));
+    /// Returns whether it is time to dial a caller's address again, after its dials have failed.
+    pub(super) fn start_trial(&mut self, addr: SocketAddr, process: u64, now: Instant) -> bool {
+        let caller = self.by_process.get_mut(&(addr, process));
         let Some(caller) = caller.filter(|caller| caller.failures > 0 && caller.next_trial_at <= now) else {
             return false;
         };
@@ -173,7 +187,8 @@ mod tests {
     const PRIVATE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(172, 17, 0, 2)), 7_946);
 
     fn call(port: u16, protocol: Protocol) -> Call {
-        let greeting = Greeting { sender: PRIVATE, dialled: PRIVATE, process: 1 };
+        let greeting =
+            Greeting { sender: PRIVATE, dialled: PRIVATE, process: 1, bound: None, is_unreachable: false };
         Call { token: Token(port.into()), greeting, source: ([10, 0, 9, 9], port).into(), protocol }
     }
 
@@ -202,6 +217,33 @@ mod tests {
                 (Some(Token(2)), None)
             );
         }
+    }
+
+    #[test]
+    fn a_caller_is_tried_at_its_bound_address_before_it_gets_replies() {
+        let (now, bound) = (Instant::now(), ([10, 0, 9, 9], 7_946).into());
+        let mut callers = after_failures(Protocol::Tls, Duration::ZERO, now);
+        let mut call = call(1, Protocol::Tls);
+        call.greeting.bound = Some(bound);
+
+        for _ in 0..FAILURES_TO_REPLY {
+            assert_eq!(callers.on_call(call, Protocol::Tls, now), Route::Bound(bound));
+            callers.on_dial(bound, now);
+            callers.on_dial_failed(bound);
+        }
+        assert_eq!(callers.on_call(call, Protocol::Tls, now), Route::Back(call.source));
+    }
+
+    #[test]
+    fn an_unreachable_caller_gets_replies_until_a_dial_succeeds() {
+        let (mut callers, now) = (Callers::default(), Instant::now());
+        let mut call = call(1, Protocol::Tls);
+        call.greeting.is_unreachable = true;
+
+        assert_eq!(callers.on_call(call, Protocol::Tls, now), Route::Back(call.source));
+        assert!(callers.start_trial(PRIVATE, 1, now));
+        callers.on_reached(PRIVATE);
+        assert_eq!(callers.on_call(call, Protocol::Tls, now), Route::Direct);
     }
 
     #[test]

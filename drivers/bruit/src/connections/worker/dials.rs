@@ -8,8 +8,9 @@ use std::time::Instant;
 use mio::Token;
 
 use super::Worker;
-use super::sweep::{ALIAS_LIFE, REDIAL_PAUSE, STALL_TIMEOUT};
-use crate::connections::connection::{Connection, Lane};
+use super::redials::REDIAL_PAUSE;
+use super::sweep::{ALIAS_LIFE, STALL_TIMEOUT};
+use crate::connections::connection::{Connection, Lane, REPLY_MEMORY};
 use crate::connections::hub::lock;
 
 impl Worker {
@@ -36,7 +37,7 @@ impl Worker {
         if let Some(token) = self.outgoing.get(&(to, lane)) {
             return Some(*token);
         }
-        if self.failed_at.get(&to).is_some_and(|at| now - *at < REDIAL_PAUSE) {
+        if self.redials.must_wait(to, || self.connections.values().any(Connection::is_confirmed), now) {
             return None;
         }
 
@@ -46,7 +47,12 @@ impl Worker {
             self.callers.on_dial(to, now);
         }
 
-        let added = Connection::dial(to, lane, &self.hub, now).and_then(|connection| self.add(connection));
+        let added = Connection::dial(to, lane, &self.hub, now).and_then(|mut connection| {
+            if let Some(dialled) = connection.dialled_mut() {
+                dialled.greets_as_unreachable = self.replied_at.is_some_and(|at| now - at < REPLY_MEMORY);
+            }
+            self.add(connection)
+        });
         let token = added.inspect_err(|error| self.on_dial_error(to, error, now)).ok()?;
         self.outgoing.insert((to, lane), token);
         self.sweep_by(now + ALIAS_LIFE);
@@ -54,11 +60,8 @@ impl Worker {
     }
 
     pub(super) fn on_dial_error(&mut self, to: SocketAddr, error: &io::Error, now: Instant) {
-        // A timeout has been a pause already.
-        if error.kind() != ErrorKind::TimedOut {
-            self.failed_at.insert(to, now);
-            self.sweep_by(now + STALL_TIMEOUT);
-        }
+        self.redials.on_failure(to, error.kind(), now);
+        self.sweep_by(now + STALL_TIMEOUT);
 
         self.hub.has_lost_address.fetch_or(error.kind() == ErrorKind::AddrNotAvailable, Ordering::Relaxed);
         self.callers.on_dial_failed(to);

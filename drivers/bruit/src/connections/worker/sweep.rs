@@ -9,16 +9,13 @@ use mio::Token;
 
 use super::Worker;
 use super::spare::needs_spare_at;
-use crate::connections::connection::{Connection, End};
+use crate::connections::connection::{Connection, End, Lane};
 use crate::connections::hub::lock;
 
 /// A connection is reset if connecting or a poll takes this long.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for the handshake and the greeting. A busy host would only get busier if it had to repeat them.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause after a failed attempt. Datagrams to that address are dropped meanwhile, and their retries back
-/// off.
-pub(super) const REDIAL_PAUSE: Duration = Duration::from_millis(250);
 /// The life of a connection through a load balancer, so that the next Join can reach another member
 /// (rule B18).
 pub(super) const ALIAS_LIFE: Duration = Duration::from_secs(2);
@@ -61,15 +58,16 @@ impl Worker {
 
     /// Resets the stalled connections, opens spares for the overdue ones, and closes those that are no longer wanted.
     pub(super) fn sweep(&mut self, now: Instant) {
-        self.failed_at.retain(|_, at| now - *at < REDIAL_PAUSE);
+        self.redials.expire(|to| self.outgoing.contains_key(&(to, Lane::Main)), now);
         self.lanes.expire(now);
         self.callers.expire(|token| self.connections.contains_key(token), now);
 
-        let sender = |connection: &Connection| match &connection.end {
-            End::Accepted(accepted) => accepted.greeting.map(|greeting| greeting.sender),
+        let greeting = |connection: &Connection| match &connection.end {
+            End::Accepted(accepted) => accepted.greeting,
             End::Dialled(_) => None,
         };
-        let senders: HashSet<SocketAddr> = self.connections.values().filter_map(sender).collect();
+        let greetings = self.connections.values().filter_map(greeting);
+        let senders: HashSet<_> = greetings.flat_map(|it| it.bound.into_iter().chain([it.sender])).collect();
 
         let (mut stalled, mut retired, mut overdue) = (Vec::new(), Vec::new(), Vec::new());
         let mut next =
@@ -113,6 +111,6 @@ impl Worker {
         let mut status = lock(&self.hub.status);
         status.stalls += stalled.len() as u64;
         status.outgoing = self.outgoing.len();
-        status.incoming = self.connections.values().filter_map(sender).count();
+        status.incoming = self.connections.values().filter_map(greeting).count();
     }
 }

@@ -5,6 +5,7 @@ use core::time::Duration;
 use super::{Builder, WARM_UP};
 use crate::base::{Purpose, Random};
 use crate::kernel::Op;
+use crate::network::NetworkConfig;
 
 /// The number of concurrent streams that span the whole plan, and the length of each.
 const STREAMS: u32 = 2;
@@ -13,6 +14,8 @@ const REQUESTS_PER_STREAM: u32 = 80;
 const BURSTS: usize = 6;
 /// The sender gives up one in this many bursts, just after the disturbance.
 const CANCELLED_ONE_IN: usize = 3;
+/// The longest UDP payload in a packet of 1,500 bytes.
+const ETHERNET_PAYLOAD: u16 = 1_472;
 
 impl Builder {
     /// Adds requests to most plans with shards. This step has a random stream of its own, to keep the rest of the
@@ -47,6 +50,41 @@ impl Builder {
             }
             self.act(at - lead, burst);
         }
+    }
+
+    /// Changes the MTU of all links in both directions during bursts of long requests (rule J12). It stays above
+    /// the ordinary datagrams. This step follows all others, and has a random stream of its own.
+    pub(super) fn change_mtus(&mut self) {
+        self.random = Random::of(self.plan.seed, Purpose::Mixed, 14);
+        let is_stream =
+            |op: &Op| matches!(op, Op::Every { ops, .. } if matches!(ops[..], [Op::ShardRequest { .. }, ..]));
+        let has_default_mtu = self.config.mtu <= ETHERNET_PAYLOAD;
+        if !self.plan.acts.iter().any(|act| is_stream(&act.op))
+            || !has_default_mtu
+            || !self.random.chance(250_000)
+        {
+            return;
+        }
+
+        let node = self.node();
+        let mut at = self.duration(WARM_UP.min(self.plan.safety), self.plan.safety);
+        for mtu in [8_972, ETHERNET_PAYLOAD.into(), 65_507] {
+            self.act(at, Op::ShardRequest { node, bytes: 65_000, count: 4, within: Duration::from_secs(10) });
+            at += self.duration(Duration::from_millis(10), Duration::from_millis(300));
+
+            let mut network = self.network_at(at);
+            if at < self.plan.safety && network.link.mtu >= ETHERNET_PAYLOAD.into() {
+                network.link.mtu = mtu;
+                self.act(at, Op::Network { network });
+            }
+        }
+    }
+
+    fn network_at(&self, at: Duration) -> NetworkConfig {
+        let changes = self.plan.acts.iter().filter(|act| act.at <= at).filter_map(|act| {
+            if let Op::Network { network } = &act.op { Some((act.at, network)) } else { None }
+        });
+        changes.max_by_key(|(at, _)| *at).map_or(&self.plan.network, |(_, network)| network).clone()
     }
 
     fn request(&mut self, count: u32) -> Op {
