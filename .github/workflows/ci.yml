@@ -22,7 +22,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [format python_lints mutants_fit lints docs, tests tour, scenarios]
+        steps: [format python_lints mutants_fit lints docs, tests tour python_tests, scenarios]
     env:
       # The runner has multicast, link-local IPv6 and /dev/full, so no test may skip itself.
       BRUIT_NO_SKIP: 1

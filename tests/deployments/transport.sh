@@ -30,7 +30,7 @@ declare -A pids
 # TLS is compared with plain UDP and TCP, and migrated from them.
 export BRUIT_KEYRING_TEXT=unsealed
 
-fail() { echo "FAILED: $*"; tail -n 8 ./*.log; exit 1; }
+fail() { echo "FAILED: $*"; tail -n 8 ./*.log | head -n 100; exit 1; }
 millis() { echo $((${EPOCHREALTIME/./} / 1000)); }
 on() { ip netns exec "m$1" "${@:2}"; }
 ask() { "$binary" --control "/run/m$1.sock" "${@:2}"; }

@@ -442,12 +442,16 @@ pub enum Rejected {
     VoterAlive(NodeId),
     /// An application's datagram was dropped, because the acks of this node's probes are late.
     LinkCongested,
-    /// A write of several registers changes nothing, has a TTL, or has a condition or a value that it cannot use.
+    /// A write of several registers has a condition or a value that it cannot use.
     InvalidRegisterWrite,
     /// A [transient](crate::Write::transient) value was written to the KV store.
     TransientValue,
     /// A check or a delete of a prefix was written to the KV store or a member map.
     OnlyForRegisters,
+    /// A write of several registers changes none.
+    EmptyRegisterWrite,
+    /// A register was written with a TTL, or as transient.
+    ExpiringRegister,
 }
 
 /// The part of a command that caused a [`Rejected`] error.
@@ -693,9 +697,12 @@ impl Rejected {
             Self::UnissuedToken(token) => write!(f, "invalid fencing token: no leader has issued {token}"),
             Self::InvalidRegisterWrite => write!(
                 f,
-                "invalid write: it must change at least one register, registers do not expire, each condition \
-                 belongs to a key, and a check has a condition but no value"
+                "invalid write: each condition belongs to one key, and a check has a condition but no value"
             ),
+            Self::EmptyRegisterWrite => write!(f, "empty write: it must change at least one register"),
+            Self::ExpiringRegister => {
+                write!(f, "registers do not expire; write a value with a TTL to the KV store")
+            }
             Self::OnlyForRegisters => write!(f, "only the registers take checks, and deletes of a prefix"),
             Self::TransientValue => {
                 write!(f, "the KV store has no transient values; write this one to the member map")
@@ -749,7 +756,7 @@ debug_with_message! {
     LockTtl NotNew ShardsOpen NoShards ReservedName
     UnissuedToken RecoveryNeedsLeader RecoveryNotNeeded NothingToRecover RecoveryAmbiguous AwaitingVoters
     ShardsClosed CannotForward MissingLayer CannotVote VoterAlive LinkCongested InvalidRegisterWrite
-    TransientValue OnlyForRegisters
+    TransientValue OnlyForRegisters EmptyRegisterWrite ExpiringRegister
 }
 
 impl core::error::Error for Rejected {}

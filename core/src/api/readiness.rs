@@ -60,6 +60,32 @@ pub enum Readiness {
     LacksMaps,
 }
 
+/// Why a member's view of the live members and their maps may be incomplete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Staleness {
+    /// The member has not joined, or is still fetching the maps.
+    Syncing,
+    /// The member is out of contact with all others, or has just regained it.
+    Isolated,
+    /// The member is leaving, or has stopped.
+    Stopping,
+}
+
+impl fmt::Display for Staleness {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Syncing => {
+                "initial sync in progress: this member has just started or has not reached another member"
+            }
+            Self::Stopping => "this member is leaving or has stopped",
+            Self::Isolated => {
+                "isolated: this member is out of contact with the others, or has just regained it"
+            }
+        })
+    }
+}
+
 /// What the initial KV sync is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

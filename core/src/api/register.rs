@@ -178,7 +178,8 @@ impl RegisterRequest {
     }
 
     /// Whether the request comes from [`inspect`](Self::inspect).
-    pub(crate) fn is_inspection(&self) -> bool {
+    #[must_use]
+    pub fn is_inspection(&self) -> bool {
         self.is_list() && self.expect == Expect::Nothing
     }
 
@@ -300,8 +301,8 @@ impl RegisterRequest {
     /// Checks the size and the form of the request. [`Command::Register`](crate::Command::Register) does so too.
     ///
     /// # Errors
-    /// Fails with [`Rejected::Oversized`] if a key or the whole write is too long, and with
-    /// [`Rejected::InvalidRegisterWrite`].
+    /// Fails with [`Rejected::Oversized`] if a key or the whole write is too long, and if a write of
+    /// several registers is empty, has a TTL or is [otherwise invalid](Rejected::InvalidRegisterWrite).
     pub fn validate(&self) -> Result<(), Rejected> {
         let keys = self.parts().map(|(key, ..)| key).chain(self.page().0);
         let longest_key = keys.map(str::len).fold(self.key.len(), usize::max);
@@ -318,8 +319,14 @@ impl RegisterRequest {
         let RegisterOp::Write(writes) = &self.op else { return Ok(()) };
         let has_unused_fields = self.expect != Expect::Anything || !self.key.is_empty();
         let has_change = self.changes().next().is_some() || self.deleted_prefixes().next().is_some();
-        if !has_change || has_unused_fields || !writes.iter().all(Write::fits_registers) {
+        if writes.iter().any(|write| write.ttl.is_some() || write.is_transient) {
+            return Err(Rejected::ExpiringRegister);
+        }
+        if has_unused_fields || !writes.iter().all(Write::fits_its_kind) {
             return Err(Rejected::InvalidRegisterWrite);
+        }
+        if !has_change {
+            return Err(Rejected::EmptyRegisterWrite);
         }
         Ok(())
     }

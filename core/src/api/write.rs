@@ -15,9 +15,6 @@ use crate::base::limits::{KEY_BYTES_MAX, WRITE_BYTES_MAX};
 use crate::base::sorted::SortedMap;
 use crate::base::time::Time;
 
-/// The TTL of a transient value: 100 years. A value with a TTL is not saved.
-const TRANSIENT_TTL: Duration = Duration::from_secs(100 * 365 * 86_400);
-
 /// A change to one key, in this node's [member map](crate::Command::Write), the [KV store](crate::Command::Kv) or the
 /// [registers](crate::registers::RegisterRequest::write).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +33,8 @@ pub struct Write {
     pub expect: Expect,
     /// What the write does with its key. Only the registers take other kinds than a change.
     pub kind: WriteKind,
+    /// Whether the value [ends with this process](Self::transient).
+    pub is_transient: bool,
 }
 
 /// What a [`Write`] does with its key.
@@ -67,6 +66,7 @@ pub(crate) enum EncodedCondition {
     Nothing,
     Version(Version),
     Of { kind: WriteKind, expect: Expect },
+    Transient(Expect),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -86,13 +86,15 @@ impl From<Write> for EncodedWrite {
 
 impl From<EncodedWrite> for Write {
     fn from(EncodedWrite { key, value, ttl, expect }: EncodedWrite) -> Self {
+        let is_transient = matches!(expect, EncodedCondition::Transient(_));
         let (kind, expect) = match expect {
             EncodedCondition::Anything => (WriteKind::Change, Expect::Anything),
             EncodedCondition::Nothing => (WriteKind::Change, Expect::Nothing),
             EncodedCondition::Version(version) => (WriteKind::Change, Expect::Version(version)),
             EncodedCondition::Of { kind, expect } => (kind, expect),
+            EncodedCondition::Transient(expect) => (WriteKind::Change, expect),
         };
-        Self { key, value, ttl, expect, kind }
+        Self { key, value, ttl, expect, kind, is_transient }
     }
 }
 
@@ -106,7 +108,14 @@ impl Write {
     /// Creates a write that deletes a key. Deleting a missing key is not an error.
     #[must_use]
     pub fn delete(key: impl Into<String>) -> Self {
-        Self { key: key.into(), value: None, ttl: None, expect: Expect::Anything, kind: WriteKind::Change }
+        Self {
+            key: key.into(),
+            value: None,
+            ttl: None,
+            expect: Expect::Anything,
+            kind: WriteKind::Change,
+            is_transient: false,
+        }
     }
 
     /// Creates a write that sets a key to the JSON form of a value.
@@ -149,6 +158,7 @@ impl Write {
 
     pub(crate) const fn encoded_condition(&self) -> EncodedCondition {
         match (self.kind, self.expect) {
+            (WriteKind::Change, expect) if self.is_transient => EncodedCondition::Transient(expect),
             (WriteKind::Change, Expect::Anything) => EncodedCondition::Anything,
             (WriteKind::Change, Expect::Nothing) => EncodedCondition::Nothing,
             (WriteKind::Change, Expect::Version(version)) => EncodedCondition::Version(version),
@@ -156,15 +166,14 @@ impl Write {
         }
     }
 
-    /// Returns whether the registers would use every field.
-    pub(crate) fn fits_registers(&self) -> bool {
+    /// Returns whether this kind of write has a use for the condition and the value.
+    pub(crate) fn fits_its_kind(&self) -> bool {
         let is_conditional = self.expect != Expect::Anything;
-        self.ttl.is_none()
-            && match self.kind {
-                WriteKind::Change => true,
-                WriteKind::Check | WriteKind::CheckPrefix(_) => is_conditional && self.value.is_none(),
-                WriteKind::DeletePrefix => !is_conditional && self.value.is_none(),
-            }
+        match self.kind {
+            WriteKind::Change => true,
+            WriteKind::Check | WriteKind::CheckPrefix(_) => is_conditional && self.value.is_none(),
+            WriteKind::DeletePrefix => !is_conditional && self.value.is_none(),
+        }
     }
 
     /// Makes the value expire after `ttl`.
@@ -172,19 +181,18 @@ impl Write {
     #[must_use]
     pub const fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = Some(ttl);
+        self.is_transient = false;
         self
     }
 
-    /// Makes a value of the member map end with this process: it is not saved, and a driver's `live_views` omit it
-    /// once the member is down. Use it to announce a service. The KV store and the registers reject such a write.
+    /// Makes a value of the member map end with this process: it is not saved, and every read omits it
+    /// once the member is down or has restarted. Use it to announce a service. The KV store and the registers reject such a write.
     #[doc(alias("ephemeral", "publish"))]
     #[must_use]
-    pub const fn transient(self) -> Self {
-        self.ttl(TRANSIENT_TTL)
-    }
-
-    pub(crate) fn is_transient(&self) -> bool {
-        self.ttl == Some(TRANSIENT_TTL)
+    pub const fn transient(mut self) -> Self {
+        self.ttl = None;
+        self.is_transient = true;
+        self
     }
 
     /// Makes the write conditional on the key's current state (compare-and-set). Except for a register, that is its
@@ -215,7 +223,7 @@ impl Write {
     pub(crate) fn is_no_op(&self, current: Option<(&[u8], Time)>) -> bool {
         match (&self.value, current) {
             (Some(new), Some((old, expires_at))) => {
-                self.ttl.is_none() && expires_at == Time::MAX && new == old
+                self.ttl.is_none() && !self.is_transient && expires_at == Time::MAX && new == old
             }
             (None, None) => true,
             (Some(_), None) | (None, Some(_)) => false,

@@ -8,7 +8,7 @@ use crate::membership::swim::BadLink;
 use crate::node::Node;
 use crate::wire::Capability;
 
-pub use crate::api::readiness::{Readiness, SyncWait};
+pub use crate::api::readiness::{Readiness, Staleness, SyncWait};
 
 /// A member counts as lagging once it has been catching up for this long.
 const LAGGING_AFTER: Duration = Duration::from_secs(10);
@@ -126,6 +126,13 @@ impl Node {
         self.subsystems.readiness(self.config(), self.now(), now)
     }
 
+    /// Returns why the live members and their [maps](Self::store) may lack services that are running, or `None` if
+    /// they are current. A proxy should keep its last backends meanwhile.
+    #[must_use]
+    pub fn staleness(&self, now: Time) -> Option<Staleness> {
+        self.subsystems.staleness(self.config(), self.now(), now)
+    }
+
     /// Returns whether a member that has, or may have, all keys and maps is sending them to this node. That is false
     /// while a new cluster only waits for its timeout.
     #[must_use]
@@ -144,7 +151,10 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use alloc::vec::Vec;
+
     use crate::api::command::Command;
+    use crate::api::write::Write;
     use crate::tests::lan::Lan;
 
     /// Crashes the given members of a cluster of three, and runs `command` on member `on` once they are Down.
@@ -165,6 +175,62 @@ mod tests {
     fn a_member_stays_ready_when_its_last_live_peer_leaves() {
         let leave = Command::Leave { within: Duration::from_secs(5) };
         assert_eq!(readiness_after(&[3], 2, leave), Readiness::Ready);
+    }
+
+    // Rule D19.
+    #[test]
+    fn view_is_stale_whenever_an_isolation_hides_a_transient_value() {
+        let mut lan = Lan::new(5);
+        assert_eq!(lan.nodes[&1].staleness(lan.now), Some(Staleness::Syncing));
+        lan.run(15_000);
+        for id in 2..=5 {
+            lan.command(id, Command::Write(vec![Write::put("svc", "up").transient()]));
+        }
+        lan.run(1_000);
+
+        let observe = |lan: &mut Lan, millis: u64| {
+            let states = (0..millis / 100).map(|_| {
+                lan.run(100);
+                (lan.nodes[&1].staleness(lan.now), lan.nodes[&1].store().values("svc").count())
+            });
+            let states = Vec::from_iter(states);
+            assert!(
+                states.iter().all(|(staleness, values)| staleness.is_some() || *values == 4),
+                "{states:?}"
+            );
+            states.last().copied()
+        };
+
+        lan.set_broken_links((2..=5).map(|other| (1, other)));
+        assert_eq!(observe(&mut lan, 60_000), Some((Some(Staleness::Isolated), 0)));
+        lan.set_broken_links([]);
+        assert_eq!(observe(&mut lan, 30_000), Some((None, 4)));
+    }
+
+    // Rule D19.
+    #[test]
+    fn every_read_hides_the_transient_values_of_a_failed_process() {
+        let century = Duration::from_secs(100 * 365 * 86_400);
+        let mut lan = Lan::new(3);
+        lan.run(15_000);
+        lan.command(2, Command::Write(vec![Write::put("svc", "running").transient()]));
+        lan.run(1_000);
+        let writes = [Write::put("svc", "crashed").transient(), Write::put("only", "").transient()];
+        lan.command(3, Command::Write([&writes[..], &[Write::put("lasting", "").ttl(century)]].concat()));
+        lan.run(1_000);
+
+        let cursor = lan.nodes[&1].store().cursor();
+        lan.nodes.remove(&3);
+        lan.run(15_000);
+
+        let maps = lan.nodes[&1].store();
+        assert_eq!(maps.latest("svc").map(|value| value.owner), Some(NodeId(2)));
+        assert_eq!(Vec::from_iter(maps.keys("")), ["lasting", "svc"]);
+        let changes = maps.changes("", cursor).expect("few keys have changed");
+        assert_eq!(
+            Vec::from_iter(changes.iter().map(|change| (&*change.key, change.value.is_some()))),
+            [("only", false), ("svc", false)]
+        );
     }
 
     #[test]

@@ -67,7 +67,7 @@ use crate::protocol::unknown_senders::UnknownSenderView;
 
 /// The revision of the stable part of the control protocol. It increases when requests or request fields are
 /// added.
-pub(crate) const REVISION: u32 = 4;
+pub(crate) const REVISION: u32 = 5;
 
 /// The maximum size of a request. It holds the largest payload even if JSON needs six bytes for each
 /// character.
@@ -193,8 +193,19 @@ pub(crate) enum Request {
     Publish {
         key: String,
         value: Bytes,
+        /// The value also ends once the client has read nothing for this long.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        ttl_ms: Option<u64>,
     },
-    /// Replies with `Listening`, then a stream of `LiveView`, and finally `Ended`.
+    /// Sends a request to the owner of a key, and replies with `ShardResponse`.
+    ShardRequest {
+        set: String,
+        key: Bytes,
+        payload: Bytes,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        timeout_ms: Option<u64>,
+    },
+    /// Replies with `Listening`, then a stream of `LiveView` and `Stale`, and finally `Ended`.
     LiveViews {
         prefix: String,
     },
@@ -453,6 +464,11 @@ pub(crate) enum Reply {
     Snapshot(SnapshotView),
     Changed(ValueView),
     Published {},
+    /// Gives the client of a publication with a TTL something to read.
+    PublicationHolds {},
+    ShardResponse {
+        payload: Bytes,
+    },
     LiveView(Vec<LiveMemberView>),
     /// The KV store was written. `replaced` counts the keys that had a local value. `without` counts the
     /// members that have no KV support.
@@ -492,7 +508,7 @@ pub(crate) enum Reply {
     SharedRegisters(bruit::data::RegisterSnapshot),
     /// What distinguishes a snapshot of a watch from the previous one.
     RegisterChanges(RegisterChangesView),
-    /// The last `Registers` of a watch may be outdated.
+    /// The last `Registers` or `LiveView` of a subscription may be outdated.
     Stale {
         text: String,
     },
@@ -529,6 +545,9 @@ pub(crate) enum Reply {
     },
     LockBusy {
         text: String,
+        /// For how long the cause normally lasts, if that is known.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        retry_ms: Option<u64>,
     },
     Locked(LockedView),
     /// The client still holds the lock, which expires in `left_ms` unless the agent confirms it again.

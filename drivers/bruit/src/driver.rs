@@ -382,6 +382,8 @@ impl Driver {
             self.waiters.wake_all();
         }
         self.wake_data_waiters(has_stored_data);
+        self.wake_unlockers();
+        self.note_staleness(now);
         self.halt_if_finished();
         if is_tick && !self.is_stopped() {
             self.report_warning_changes();

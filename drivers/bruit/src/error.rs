@@ -16,6 +16,7 @@ use crate::disk::journal::JournalError;
 use crate::disk::keyring::KeyFileError;
 use crate::disk::state::StateError;
 use crate::error::register::RegisterError;
+use crate::monitoring::lock_wait::LockWait;
 
 /// Formats an error with all its sources.
 pub(crate) fn with_sources(error: &dyn Error) -> String {
@@ -409,8 +410,8 @@ impl From<BadSeed> for io::Error {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AcquireError {
-    /// The lock was not granted in time. The request is cancelled.
-    TimedOut,
+    /// The lock was not granted in time, for this reason. The request is cancelled.
+    TimedOut(LockWait),
     /// The node has rejected the request, or has stopped.
     Rejected(Rejected),
 }
@@ -418,9 +419,7 @@ pub enum AcquireError {
 impl fmt::Display for AcquireError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TimedOut => {
-                f.write_str("lock not acquired in time: it is held elsewhere, or there is no leader")
-            }
+            Self::TimedOut(wait) => write!(f, "lock not acquired in time: {wait}"),
             Self::Rejected(rejected) => rejected.fmt(f),
         }
     }

@@ -10,7 +10,7 @@ pub use crate::connections::{check_certificates, frames::fuzz as fuzz_frames};
 pub use crate::disk::journal::{self, Journal, JournalError};
 pub use crate::disk::keyring::{KeyFileError, Keys};
 pub use crate::disk::state::{self, StateDir, StateError};
-pub use crate::monitoring::{health, log, metrics};
+pub use crate::monitoring::{health, lock_wait, log, metrics};
 pub use crate::platform::simulator;
 pub use crate::socket::membership::InterfaceLookup;
 pub use crate::subscriptions::follow::{Follower, Follows, KvFollower};

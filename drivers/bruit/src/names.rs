@@ -36,6 +36,8 @@ pub mod membership {
     pub use crate::handle::methods::LeftPermanently;
     pub use crate::subscriptions::view::View;
     #[doc(inline)]
+    pub use bruit_core::Staleness;
+    #[doc(inline)]
     pub use bruit_core::{
         Admission, FailureReport, Incarnation, MemberChange, MemberState, Placement, Route, Tags,
     };
@@ -89,6 +91,7 @@ pub mod errors {
     pub use crate::base::trouble::{BadLine, Trouble};
     pub use crate::error::register::RegisterError;
     pub use crate::error::{AcquireError, JoinError, RequestError, RotateError, StartError, ValueError};
+    pub use crate::monitoring::lock_wait::{LockWait, LockWaitKind};
     pub use crate::monitoring::stop::StopReason;
     pub use crate::schedule::ScheduleError;
     pub use crate::subscriptions::notices::RecvError;

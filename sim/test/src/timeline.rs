@@ -288,7 +288,7 @@ fn describe_notice(notice: &Notice<'_>, detail: Detail) -> Option<String> {
         }),
         Notice::RegisterState(state) => Some(format!("registers: {state}")),
         Notice::RegistersChanged { prefix, result: Ok(rows) } => {
-            Some(format!("sees {} registers under {prefix:?}", rows.len()))
+            Some(format!("sees {} registers under {prefix:?} at {}", rows.len(), rows.version()))
         }
         Notice::RegistersChanged { prefix, result: Err(error) } => {
             Some(format!("may have stale registers under {prefix:?}: {error}"))
@@ -336,12 +336,11 @@ pub fn describe_register_request(request: &RegisterRequest) -> String {
         }
         _ => format!("get {key:?}"),
     };
-    let condition = match request.expect {
-        Expect::Anything => String::new(),
-        Expect::Nothing => " if absent".to_owned(),
-        Expect::Version(version) => format!(" if at {version}"),
+    let condition = if request.is_inspection() {
+        " as an inspection".to_owned()
+    } else {
+        describe_condition(request.expect)
     };
-
     let fence = request.fence.map(|fence| format!(" with token {}", fence.token)).unwrap_or_default();
     format!("register {action}{condition}{fence}")
 }
@@ -359,14 +358,28 @@ pub(crate) fn describe_register_result(result: &Result<RegisterResponse, Registe
     }
 }
 
+fn describe_condition(expect: Expect) -> String {
+    match expect {
+        Expect::Anything => String::new(),
+        Expect::Nothing => " if absent".to_owned(),
+        Expect::Version(version) => format!(" if at {version}"),
+    }
+}
+
 fn describe_write(write: &Write) -> String {
-    match (&write.value, write.kind) {
+    let life = match write.ttl {
+        Some(ttl) => format!(" for {}", crate::base::span::print(ttl)),
+        None if write.is_transient => " as transient".to_owned(),
+        None => String::new(),
+    };
+    let change = match (&write.value, write.kind) {
         (Some(value), _) => format!(" {}{}", write.key, describe_payload("", value)),
         (None, WriteKind::Check) => format!(" {} checked", write.key),
         (None, WriteKind::CheckPrefix(count)) => format!(" {}* checked for {count} keys", write.key),
         (None, WriteKind::DeletePrefix) => format!(" {}* deleted", write.key),
         (None, _) => format!(" {} deleted", write.key),
-    }
+    };
+    format!("{change}{life}{}", describe_condition(write.expect))
 }
 
 fn describe_command(command: &Command) -> String {

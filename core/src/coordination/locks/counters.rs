@@ -144,7 +144,7 @@ impl Counters {
     }
 
     /// A predecessor passes its own wait for unknown locks on by saturating all counters.
-    fn blocks_all(&self, now: Time) -> bool {
+    pub(super) fn blocks_all(&self, now: Time) -> bool {
         self.is_unknown(now) || self.unclaimed.len() == usize::from(self.len)
     }
 

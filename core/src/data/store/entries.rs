@@ -4,10 +4,12 @@ use alloc::boxed::Box;
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::hash::{Hash, Hasher};
+use core::time::Duration;
 
 use hashbrown::Equivalent;
 use serde::Serialize;
 
+use crate::api::write::Write;
 use crate::base::collections::Lookup;
 use crate::base::id::hash64;
 use crate::base::key::{ENTRY_BYTES, Key, KeyRef};
@@ -31,7 +33,28 @@ pub(super) struct Entry {
     pub(super) expires_at: Time,
 }
 
+const YEAR: Duration = Duration::from_secs(365 * 86_400);
+/// Messages and entries mark a transient value by this lifetime. No process runs for long enough to bring that down
+/// to `TTL_MAX`, to which every real TTL is cut.
+const TRANSIENT_LIFE: Duration = YEAR.saturating_mul(100);
+const TTL_MAX: Duration = YEAR.saturating_mul(50);
+
+/// Returns when the value of a write expires.
+pub(super) fn expiry_of(write: &Write, now: Time) -> Time {
+    let life = if write.is_transient { Some(TRANSIENT_LIFE) } else { write.ttl.map(|ttl| ttl.min(TTL_MAX)) };
+    life.map_or(Time::MAX, |life| now + life)
+}
+
+/// Returns whether a remaining lifetime marks a transient value.
+pub(super) fn is_transient(life: Duration) -> bool {
+    life > TTL_MAX + YEAR
+}
+
 impl Entry {
+    pub(super) fn is_transient(&self, now: Time) -> bool {
+        self.expires_at < Time::MAX && is_transient(self.expires_at.since(now))
+    }
+
     /// Returns the value, unless it is deleted or has expired (rule D5).
     pub(super) fn live(&self, now: Time) -> Option<&[u8]> {
         if self.expires_at > now { self.value.as_deref() } else { None }

@@ -9,7 +9,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Store;
-use super::entries::Entry;
+use super::entries::{Entry, is_transient};
 use super::replica::Replica;
 use crate::base::changes::{Cursor, Resync};
 use crate::base::id::{MemberState, NodeId, Version};
@@ -20,7 +20,7 @@ use crate::membership::swim::Membership;
 
 /// A read-only view of all member maps, returned by [`Node::store`](crate::Node::store).
 ///
-/// It omits deleted and expired keys, and members hidden by admission control.
+/// It omits deleted and expired keys, the transient values of processes that are not live, and members hidden by admission control.
 #[derive(Clone, Copy, Debug)]
 pub struct Maps<'a> {
     store: &'a Store,
@@ -43,12 +43,19 @@ pub struct Value<'a> {
     /// The Lamport timestamp of the write, which is greater than that of every value that the writer had seen
     /// (rule D6).
     pub stamp: u64,
-    /// The remaining TTL, or `None` if the value does not expire.
+    /// The remaining TTL, or `None` if the value does not expire. A [transient](Self::is_transient) value has about
+    /// a hundred years.
     #[doc(alias = "TTL")]
     pub life: Option<Duration>,
 }
 
 impl Value<'_> {
+    /// Returns whether the value [ends with its owner's process](crate::Write::transient).
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        self.life.is_some_and(is_transient)
+    }
+
     /// Copies any borrowed data and returns an owned value.
     #[must_use]
     pub fn into_owned(self) -> Value<'static> {
@@ -134,7 +141,8 @@ impl<'a> Maps<'a> {
         key: &'a str,
         entry: &'a Entry,
     ) -> Option<Value<'a>> {
-        let bytes = entry.live(self.now)?;
+        let bytes =
+            entry.live(self.now).filter(|_| !entry.is_transient(self.now) || self.is_running(owner))?;
         Some(Value {
             owner,
             key: Cow::Borrowed(key),
@@ -143,6 +151,12 @@ impl<'a> Maps<'a> {
             stamp: entry.stamp,
             life: (entry.expires_at < Time::MAX).then(|| entry.expires_at.since(self.now)),
         })
+    }
+
+    /// Returns whether the process that has written a member's map is live.
+    fn is_running(self, owner: NodeId) -> bool {
+        let is_live = || self.membership.members.shown_state(owner).is_some_and(MemberState::is_live);
+        owner == self.store.me || is_live() && self.current_replica(owner).is_some()
     }
 
     /// The maps of the members that the local view shows, and their states.
@@ -248,8 +262,11 @@ impl<'a> Maps<'a> {
     /// Returns the keys that start with `prefix` and have a value in any member map.
     #[must_use]
     pub fn keys(self, prefix: &str) -> BTreeSet<&'a str> {
-        let entries = self.visible().flat_map(|(_, _, replica)| replica.map.range(prefix));
-        entries.filter(|(_, entry)| entry.live(self.now).is_some()).map(|(key, _)| key).collect()
+        let keys = self.visible().flat_map(|(owner, _, replica)| {
+            let entries = replica.map.range(prefix);
+            entries.filter(move |(key, entry)| self.value(owner, replica, key, entry).is_some())
+        });
+        keys.map(|(key, _)| key).collect()
     }
 
     /// Returns a cursor positioned after the latest change.

@@ -104,6 +104,13 @@ impl Members {
     /// together, each notice shows the state after its own change.
     pub(super) fn notify(&self, id: NodeId, change: MemberChange, cx: &mut Ctx<'_>) {
         let Some(entry) = self.table.get(id).filter(|entry| entry.is_shown()) else { return };
+        if matches!(
+            change,
+            MemberChange::Up | MemberChange::Down | MemberChange::Left | MemberChange::Restarted
+        ) {
+            cx.signals.push(Signal::LivenessShown(id));
+        }
+
         if entry.visibility() == Visibility::Announced
             && let Some(record) = entry.parts()
         {

@@ -5,7 +5,7 @@ use core::time::Duration;
 use super::Subsystems;
 use crate::api::boot::Phase;
 use crate::api::config::{Config, ElectionMode};
-use crate::api::readiness::Readiness;
+use crate::api::readiness::{Readiness, Staleness};
 use crate::api::status::QuorumState;
 use crate::base::id::{MemberState, NodeId, Slot};
 use crate::base::limits::FAILURE_REPORTS_MAX;
@@ -14,6 +14,8 @@ use crate::data::startup::Stage;
 
 /// The number of probe intervals without traffic that count as isolation if `isolation_periods` is 0.
 const DEFAULT_ISOLATION_PERIODS: u8 = 4;
+/// For this many probe intervals after an isolation, a Down member may be running.
+const REUNION_PERIODS: u32 = 10;
 
 impl Subsystems {
     /// Returns the readiness at `now` of a node that has handled no event since `last_event`.
@@ -38,17 +40,7 @@ impl Subsystems {
             return Readiness::Isolated { silence };
         }
 
-        let count_peers = |is_alive| {
-            members
-                .undeparted_members()
-                .filter(|member| member.state.is_live())
-                .filter(|member| {
-                    member.id != members.id() && (member.state == MemberState::Alive) == is_alive
-                })
-                .count()
-        };
-        if self.membership.health() >= config.membership.health_max && count_peers(false) > count_peers(true)
-        {
+        if self.is_unanswered(config) {
             return Readiness::Unanswered;
         }
         if members.has_bad_link(members.id()) {
@@ -64,6 +56,41 @@ impl Subsystems {
             Stage::Maps => Readiness::LacksMaps,
             Stage::Stopped | Stage::Synced => self.voter_readiness(config, last_event, now),
         }
+    }
+
+    fn is_unanswered(&self, config: &Config) -> bool {
+        let members = &self.membership.members;
+        let count_peers = |is_alive| {
+            let peers = members
+                .undeparted_members()
+                .filter(|member| member.state.is_live() && member.id != members.id());
+            peers.filter(|member| (member.state == MemberState::Alive) == is_alive).count()
+        };
+        self.membership.health() >= config.membership.health_max && count_peers(false) > count_peers(true)
+    }
+
+    /// Returns why the view of the members and their maps may lack running services (rule D19). While nothing is
+    /// wrong, this takes constant time.
+    pub(crate) fn staleness(&self, config: &Config, last_event: Time, now: Time) -> Option<Staleness> {
+        let members = &self.membership.members;
+        if matches!(members.phase(), Phase::Leaving | Phase::Left | Phase::Ended) {
+            return Some(Staleness::Stopping);
+        }
+        let is_syncing = !matches!(self.upper.get().startup.stage(), Stage::Stopped | Stage::Synced);
+        if is_syncing || matches!(members.phase(), Phase::Idle | Phase::Waiting) {
+            return Some(Staleness::Syncing);
+        }
+
+        let peers = self.membership.peers();
+        let is_silent = now.since(peers.last_received()) > isolation_timeout(config);
+        if is_silent && self.expected_senders(last_event).next().is_some() || self.is_unanswered(config) {
+            return Some(Staleness::Isolated);
+        }
+
+        // The members that this node has marked Down meanwhile need time to refute that.
+        let is_recent = |at| now.since(at) < config.membership.probe_interval * REUNION_PERIODS;
+        let has_failures = || members.departures(MemberState::Down, last_event).next().is_some();
+        (peers.reconnected_at().is_some_and(is_recent) && has_failures()).then_some(Staleness::Isolated)
     }
 
     /// Returns the members from which this node expects traffic. If they are all silent, this node may be

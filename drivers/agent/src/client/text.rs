@@ -55,7 +55,12 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Majority { .. } => "majority   acknowledged by more than half of the members\n".to_owned(),
         Reply::All { without, .. } => format!("all        {}\n", log::reached_all(without)),
         Reply::TimedOut { missing, .. } => format!("timed-out  {}\n", log::timed_out(missing)),
-        Reply::Listening {} | Reply::Ended {} | Reply::Published {} | Reply::LiveView(_) => String::new(),
+        Reply::Listening {}
+        | Reply::Ended {}
+        | Reply::Published {}
+        | Reply::PublicationHolds {}
+        | Reply::ShardResponse { .. }
+        | Reply::LiveView(_) => String::new(),
         Reply::Delivered(message) => format!("delivered  {}\n", message.line(&message.payload.escaped())),
         Reply::PossiblyLost {} => "lost       possibly broadcasts of members that are forgotten\n".to_owned(),
         Reply::Lost(lost) => format!("lost       {}\n", lost.line()),
@@ -92,7 +97,7 @@ fn unescaped_text(reply: &Reply) -> String {
         Reply::Shards(sets) => shards_text(sets),
         Reply::ShardOwner(owner) => owner_text(owner),
         Reply::LockWaits { text }
-        | Reply::LockBusy { text }
+        | Reply::LockBusy { text, .. }
         | Reply::LockLost { text }
         | Reply::Note { text } => {
             format!("{text}\n")

@@ -19,11 +19,7 @@ pub(crate) const NO_REGISTER_VOTERS: &str =
 pub(crate) fn explain_rejection(node: &Node, rejected: &Rejected) -> String {
     let name = |id: &NodeId| node_label(node, *id);
     match rejected {
-        Rejected::NotJoined => {
-            "not joined yet: no member has been contacted yet, or another process is using this member's \
-             name; see the agent's log"
-                .to_owned()
-        }
+        Rejected::NotJoined => bruit::internal::lock_wait::NOT_JOINED_MESSAGE.to_owned(),
         Rejected::Oneself => "the target is this member itself".to_owned(),
         Rejected::ChangesQuorum(id) => {
             format!("changing the vote of {} would change the quorum size; use `bruit roster set`", name(id))

@@ -29,6 +29,7 @@ use crate::member::live_config::LiveConfig;
 use crate::member::locks::Locks;
 use crate::member::publications::Publications;
 use crate::member::recent::RecentActivity;
+use crate::member::routers::Routers;
 use crate::member::unknown_senders::UnknownSenders;
 use crate::member::{errors, rotation, vote};
 use crate::protocol::election::LeaderView;
@@ -65,6 +66,7 @@ pub(crate) struct RequestHandler {
     pub(crate) unknown_senders: Arc<UnknownSenders>,
     pub(crate) locks: Arc<Locks>,
     pub(crate) publications: Publications,
+    pub(crate) routers: Routers,
     /// The member names that were passed to `--voters`.
     pub(crate) voters: Vec<String>,
     pub(crate) transport: bruit::transport::Transport,
@@ -165,9 +167,9 @@ impl RequestHandler {
                 Ok(Reply::Done {})
             }
             Request::Locks { prefix } => self.locks(&prefix),
-            Request::Shards { name, key } => {
-                Ok(self.bruit.read(|node| shards::read(node, name.as_deref(), key.as_deref()))?)
-            }
+            Request::Shards { name, key } => Ok(self.bruit.read(|node| {
+                shards::read(node, name.as_deref(), key.as_deref(), self.wait(node).as_deref())
+            })?),
             Request::Roster {} => {
                 let roster = bruit.read(|node| node.quorum().roster().map(RosterFile::of));
                 roster.map(Reply::Roster).ok_or_else(|| "there is no roster".into())
@@ -203,11 +205,16 @@ impl RequestHandler {
             }
             Request::Write(write) => self.write(write),
             Request::Get { key, owner } => self.get(&key, owner.as_deref()),
-            Request::GetAll { key } => Ok(self.get_all(&key)),
-            Request::Keys { prefix } => Ok(self.keys(&prefix)),
-            Request::Snapshot {} => Ok(self.snapshot()),
+            Request::GetAll { key } => self.get_all(&key),
+            Request::Keys { prefix } => self.keys(&prefix),
+            Request::Snapshot {} => self.snapshot(),
             Request::Watch { prefix, initial } => self.watch(&prefix, initial.into(), caller),
-            Request::Publish { key, value } => self.publish(&key, &value, caller),
+            Request::Publish { key, value, ttl_ms } => {
+                self.publish(&key, &value, ttl_ms.map(Duration::from_millis), caller)
+            }
+            Request::ShardRequest { set, key, payload, timeout_ms } => {
+                self.shard_request(&set, &key, &payload, timeout_ms.map(Duration::from_millis))
+            }
             Request::LiveViews { prefix } => self.live_views(prefix, caller),
             Request::KvWrite { writes } => self.kv_write(writes, caller),
             Request::KvImport { writes, .. } => self.kv_import(writes),
@@ -317,7 +324,7 @@ impl RequestHandler {
 
     pub(crate) fn health(&self) -> HealthView {
         self.bruit
-            .read(|node| HealthView::of(node, self.bruit.clock().now()))
+            .read(|node| HealthView::of(node, self.bruit.clock().now()).with_wait(self.wait(node)))
             .with_warnings(&self.health_warnings())
     }
 

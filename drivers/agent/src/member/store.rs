@@ -45,6 +45,17 @@ impl RequestHandler {
 
     /// Returns the newest value of a key in any member map, or its value in the map of `owner`.
     pub(crate) fn get(&self, key: &str, owner: Option<&str>) -> Result<Reply, Refusal> {
+        // A value that is here already needs no sync, and neither does the absence of this member's own.
+        let is_known = |node: &Node| {
+            owner.map_or_else(
+                || node.store().latest(key).is_some(),
+                |owner| owner == node_label(node, node.id()),
+            )
+        };
+        if !self.bruit.read(is_known) {
+            self.await_maps()?;
+        }
+
         let owner = owner.map(|owner| self.find(owner)).transpose()?;
         self.bruit.read(|node| {
             let store = node.store();
@@ -59,29 +70,32 @@ impl RequestHandler {
     }
 
     /// The value of each member for a key.
-    pub(crate) fn get_all(&self, key: &str) -> Reply {
-        Reply::Values(self.bruit.read(|node| {
+    pub(crate) fn get_all(&self, key: &str) -> Result<Reply, Refusal> {
+        self.await_maps()?;
+        Ok(Reply::Values(self.bruit.read(|node| {
             let all = node.store().get_all(key);
             all.map(|entry| ValueView::new(node, entry.owner, key, entry.value.as_ref())).collect()
-        }))
+        })))
     }
 
-    pub(crate) fn keys(&self, prefix: &str) -> Reply {
-        Reply::Keys(
+    pub(crate) fn keys(&self, prefix: &str) -> Result<Reply, Refusal> {
+        self.await_maps()?;
+        Ok(Reply::Keys(
             self.bruit.read(|node| node.store().keys(prefix).into_iter().map(str::to_owned).collect()),
-        )
+        ))
     }
 
     /// Returns all member maps, keyed by the owner's name.
-    pub(crate) fn snapshot(&self) -> Reply {
-        Reply::Snapshot(self.bruit.read(|node| {
+    pub(crate) fn snapshot(&self) -> Result<Reply, Refusal> {
+        self.await_maps()?;
+        Ok(Reply::Snapshot(self.bruit.read(|node| {
             let maps = node.store().snapshot().into_iter();
             maps.map(|(owner, map)| {
                 let values = map.into_iter().map(|(key, value)| (key, Bytes::of(&value.bytes)));
                 (node_label(node, owner), values.collect())
             })
             .collect()
-        }))
+        })))
     }
 
     /// Streams the changes to keys with this prefix, until the client disconnects or the node stops.
@@ -91,6 +105,10 @@ impl RequestHandler {
         start: WatchStart,
         caller: &Caller<'_>,
     ) -> Result<Reply, Refusal> {
+        if start == WatchStart::Values {
+            self.await_maps()?;
+        }
+
         let subscription = caller.subscribe()?;
         caller.disable_write_timeout()?;
 

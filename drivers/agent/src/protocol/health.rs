@@ -64,6 +64,12 @@ impl HealthView {
         Self { healthy: false, reason }
     }
 
+    /// Appends the wait that delays locks and shards. It does not affect a member's health.
+    pub(crate) fn with_wait(mut self, wait: Option<String>) -> Self {
+        self.reason.extend(wait.map(|wait| format!("; {wait}")));
+        self
+    }
+
     /// Appends health warnings to the reason.
     pub(crate) fn with_warnings(mut self, warnings: &[HealthWarning]) -> Self {
         for warning in warnings {

@@ -35,6 +35,9 @@ pub(crate) struct ValueView {
     pub(crate) version: String,
     /// The remaining TTL in milliseconds, if the value expires.
     pub(crate) life_ms: Option<u64>,
+    /// Whether the value ends with its owner's process.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) transient: bool,
 }
 
 impl ValueView {
@@ -51,7 +54,8 @@ impl ValueView {
             key: key.to_owned(),
             value: value.map(|value| Bytes::of(&value.bytes)),
             version: value.map_or_else(String::new, |value| value.version.to_string()),
-            life_ms: value.and_then(|value| value.life).map(millis),
+            life_ms: value.filter(|value| !value.is_transient()).and_then(|value| value.life).map(millis),
+            transient: value.is_some_and(Value::is_transient),
         }
     }
 
@@ -66,7 +70,11 @@ impl ValueView {
 pub(crate) fn values_text(values: &[ValueView]) -> String {
     let row = |value: &ValueView| {
         let bytes = value.value.as_ref().map_or_else(String::new, shortened);
-        let ttl = value.life_ms.map_or_else(String::new, format_ms);
+        let ttl = if value.transient {
+            "(transient)".to_owned()
+        } else {
+            value.life_ms.map_or_else(String::new, format_ms)
+        };
         let state = if value.on_probation { ON_PROBATION } else { &value.state };
         [label(&value.name, &value.owner), state.to_owned(), bytes, ttl, value.version.clone()]
     };

@@ -1,4 +1,4 @@
-//! Shard sets, as the member maps describe them. The agent opens no set.
+//! Shard sets, as the member maps describe them.
 
 use bruit::core::shards::Participant;
 use bruit::core::{MemberState, Node};
@@ -19,6 +19,9 @@ pub(crate) struct ShardSetView {
     /// The shards that no Alive or Suspect member owns.
     unowned: Vec<u16>,
     participants: Vec<ParticipantView>,
+    /// The wait that delays their owners.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    wait: Option<String>,
 }
 
 /// A member that has opened a shard set.
@@ -41,7 +44,12 @@ pub(crate) struct ShardOwnerView {
 }
 
 /// Describes all sets, one set, or the owner of a key in one set.
-pub(crate) fn read(node: &Node, name: Option<&str>, key: Option<&str>) -> Result<Reply, String> {
+pub(crate) fn read(
+    node: &Node,
+    name: Option<&str>,
+    key: Option<&str>,
+    wait: Option<&str>,
+) -> Result<Reply, String> {
     let view = |participant: &Participant| ParticipantView::of(node, participant);
     let mut sets = Vec::new();
     for name in name.map_or_else(|| node.shard_set_names(), |name| vec![name]) {
@@ -67,6 +75,7 @@ pub(crate) fn read(node: &Node, name: Option<&str>, key: Option<&str>) -> Result
         sets.push(ShardSetView {
             name: name.to_owned(),
             count: shard_count_source.count,
+            wait: wait.filter(|_| !unowned.is_empty()).map(str::to_owned),
             unowned,
             participants,
         });
@@ -108,14 +117,15 @@ impl ParticipantView {
 
 /// The text of `bruit shards`: a heading and a table for each set.
 pub(crate) fn shards_text(sets: &[ShardSetView]) -> String {
-    let text = |ShardSetView { name, count, unowned, participants }: &ShardSetView| {
+    let text = |ShardSetView { name, count, unowned, participants, wait }: &ShardSetView| {
         let rows: Vec<_> = participants.iter().map(|participant| participant.row(*count)).collect();
         let table = table(["MEMBER", "STATE", "WEIGHT", "SHARDS", "SHARE", "NOTE"], &rows);
         let owners = match unowned.len() {
             0 => "all owned".to_owned(),
             len => format!("{len} without a live owner: {}", ranges(unowned)),
         };
-        format!("{}: {count} shards, {owners}\n{table}", harmless(name))
+        let wait = wait.as_ref().map(|wait| format!("; {wait}")).unwrap_or_default();
+        format!("{}: {count} shards, {owners}{wait}\n{table}", harmless(name))
     };
     let texts: Vec<_> = sets.iter().map(text).collect();
     if texts.is_empty() { "no member has a shard set open\n".to_owned() } else { texts.join("\n") }

@@ -29,7 +29,7 @@ impl Client {
 
     fn with_codes(agent: &Agent) -> Self {
         let mut client = Self::connect(&agent.control);
-        assert_eq!(client.request(r#"{"do":"hello"}"#)["ok"]["hello"]["protocol"], 4);
+        assert_eq!(client.request(r#"{"do":"hello"}"#)["ok"]["hello"]["protocol"], 5);
         client
     }
 
@@ -236,16 +236,6 @@ fn control_group_option_grants_access_to_the_socket() {
 }
 
 #[test]
-#[ignore = "long"]
-fn python_example_passes_its_tests() {
-    let mut python = command("python3");
-    python.args(["-B", &format!("{DOCS}/examples/python/test_bruit_client.py")]);
-
-    let output = python.env("BRUIT", env!("CARGO_BIN_EXE_bruit")).output().expect("python3 is installed");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-}
-
-#[test]
 fn published_value_ends_with_its_connection_and_replaces_no_permanent_one() {
     let (_dir, agent) = dev_agent();
     let publish = |key| format!(r#"{{"do":"publish","key":"{key}","value":{{"text":"up"}}}}"#);
@@ -261,6 +251,49 @@ fn published_value_ends_with_its_connection_and_replaces_no_permanent_one() {
     drop(publisher);
     let view = reader.read().to_string();
     assert!(view.contains("svc/kept") && !view.contains("svc/api"), "{view}");
+}
+
+#[test]
+fn end_of_a_publication_keeps_a_later_permanent_value() {
+    let (_dir, agent) = dev_agent();
+    let mut publisher = Client::connect(&agent.control);
+    publisher.request(r#"{"do":"publish","key":"svc/api","value":{"text":"up"}}"#);
+    agent.cli_ok(&["put", "svc/api", "kept"]);
+
+    // The agent responds to the end of the connection only after it has withdrawn the value.
+    publisher.0.get_ref().shutdown(Shutdown::Write).expect("the socket is open");
+    assert!(publisher.read()["refused"].is_string());
+    assert_eq!(agent.cli_ok(&["get", "svc/api"]).trim(), "kept");
+}
+
+#[test]
+fn publication_with_a_ttl_ends_only_if_its_client_stops_reading() {
+    let (_dir, agent) = dev_agent();
+    let [mut frozen, mut running] = ["frozen", "running"].map(|key| {
+        let mut client = Client::connect(&agent.control);
+        client.request(&format!(r#"{{"do":"publish","key":"{key}","value":{{"text":"up"}},"ttl_ms":1000}}"#));
+        client
+    });
+
+    for _ in 0..60 {
+        assert!(running.read()["ok"]["publication_holds"].is_object());
+    }
+    assert_eq!(agent.cli_ok(&["keys"]), "running\n");
+    assert!(frozen.read_except(&["publication_holds"])["ok"]["ended"].is_object());
+}
+
+#[test]
+fn watch_of_one_prefix_too_many_is_refused() {
+    let (_dir, agent) = dev_agent();
+    let watch = |number| {
+        let mut client = Client::connect(&agent.control);
+        let response = client.request(&format!(r#"{{"do":"register_watch","prefix":"{number}/"}}"#));
+        (client, response)
+    };
+
+    let open = Vec::from_iter((0..bruit::core::limits::REGISTER_WATCHES_MAX).map(watch));
+    assert!(open.iter().all(|(_, response)| response["ok"]["listening"].is_object()));
+    assert_eq!(watch(open.len()).1["code"], "overloaded");
 }
 
 #[test]

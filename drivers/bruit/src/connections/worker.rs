@@ -314,11 +314,19 @@ impl Worker {
     }
 
     /// Returns the source that the core sees for an accepted connection.
-    fn on_call(&mut self, call: Call, now: Instant) -> io::Result<SocketAddr> {
-        let sender = call.greeting.sender;
+    fn on_call(&mut self, mut call: Call, now: Instant) -> io::Result<SocketAddr> {
         if call.greeting.process == self.hub.process {
-            return Ok(sender);
+            return Ok(call.greeting.sender);
         }
+
+        // The core must see a seed's response under the seed's address, or it cannot tell two seeds apart.
+        let is_better = |bound: &mut SocketAddr| self.redials.has_worked(*bound);
+        if !self.redials.has_worked(call.greeting.sender)
+            && let Some(bound) = call.greeting.bound.take_if(is_better)
+        {
+            call.greeting.sender = bound;
+        }
+        let sender = call.greeting.sender;
 
         let route = self.callers.on_call(call, self.hub.transport.sent, now);
         if let Some(Connection { end: End::Accepted(accepted), .. }) = self.connections.get_mut(&call.token) {

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use bruit_core::sorted::SortedMap;
 use bruit_core::store::{Cursor, Maps, Revision};
-use bruit_core::{Member, NodeId};
+use bruit_core::{Member, NodeId, Staleness, Time};
 
+use crate::base::waiters::Topic;
 use crate::driver::Driver;
 use crate::subscriptions::view::View;
 
@@ -23,9 +24,34 @@ pub struct LiveView {
     /// One map for each live member of the view, in the same order.
     maps: Vec<Arc<MemberMap>>,
     ids: Vec<NodeId>,
+    staleness: Option<Staleness>,
+}
+
+impl Driver {
+    /// Wakes the readers of live views if those have become stale or current.
+    pub(super) fn note_staleness(&mut self, now: Time) {
+        let staleness = self.node.staleness(now);
+        if std::mem::replace(&mut self.subscribers.staleness, staleness) != staleness {
+            self.subscribers.store_version += 1;
+            self.waiters.wake(&Topic::Maps);
+        }
+    }
 }
 
 impl LiveView {
+    /// Returns whether this view may lack services that are running, because this member has just started, is
+    /// isolated or is leaving. **Keep the previous view then.** A new one follows when that ends.
+    #[must_use]
+    pub const fn is_stale(&self) -> bool {
+        self.staleness.is_some()
+    }
+
+    /// Returns why this view is [stale](Self::is_stale).
+    #[must_use]
+    pub const fn staleness(&self) -> Option<Staleness> {
+        self.staleness
+    }
+
     /// Returns the live members with their maps, including this member, ordered by id.
     ///
     /// An unchanged map is shared with the subscription's previous snapshot, so [`Arc::ptr_eq`] detects it.
@@ -47,6 +73,7 @@ pub(crate) struct LiveFollower {
     seen_versions: Option<(u64, u64)>,
     /// The end of the maps' changes, as of the last read.
     cursor: Option<Cursor>,
+    staleness: Option<Staleness>,
     /// The maps of the last snapshot. Once the reader has dropped that, they can be changed in place.
     copies: SortedMap<NodeId, MapCopy>,
 }
@@ -69,7 +96,7 @@ impl LiveFollower {
     /// Creates a reader that starts with the current snapshot.
     #[must_use]
     pub(crate) const fn new(prefix: String) -> Self {
-        Self { prefix, seen_versions: None, cursor: None, copies: SortedMap::new() }
+        Self { prefix, seen_versions: None, cursor: None, staleness: None, copies: SortedMap::new() }
     }
 
     /// Returns whether a member or a map may have changed since the last read.
@@ -86,6 +113,9 @@ impl LiveFollower {
         let seen = self.seen_versions.replace((driver.view_version(), driver.store_version()));
         let mut has_changed = seen.is_none_or(|(view_version, _)| view_version != driver.view_version());
 
+        let staleness = driver.node().staleness(driver.clock().now());
+        has_changed |= std::mem::replace(&mut self.staleness, staleness) != staleness;
+
         let view = driver.view();
         let store = driver.node().store();
         let changed_keys = self.take_changed_keys(store);
@@ -100,7 +130,7 @@ impl LiveFollower {
         }
 
         let maps = || self.copies.values().map(|copy| Arc::clone(&copy.map)).collect();
-        has_changed.then(|| Arc::new(LiveView { view, maps: maps(), ids }))
+        has_changed.then(|| Arc::new(LiveView { view, maps: maps(), ids, staleness }))
     }
 
     /// Returns each member's keys that have changed since the last read, unless they are too many to know.

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use bruit_core::locks::LockQueue;
+use bruit_core::locks::{LockQueue, LockState};
 use bruit_core::{Command, Event, NodeId, Outbox, Rejected};
 
 use super::Driver;
 use crate::base::oneshot::Call;
+use crate::monitoring::lock_wait::LockWait;
 
 /// How long a caller waits for the leader before it asks again, and how often it asks.
 pub(crate) const HOLDER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -23,6 +24,12 @@ pub struct LockHolder {
 }
 
 impl Driver {
+    /// Explains why no leader has named a holder.
+    pub(crate) fn holder_wait(&self) -> LockWait {
+        let waiting = Some(LockState::Waiting { holder: None });
+        LockWait::of(self.node(), &self.monitoring.voters, "", waiting, self.clock().now())
+    }
+
     /// Sends one request, which may be lost.
     pub(crate) fn ask_for_holder(
         &mut self,

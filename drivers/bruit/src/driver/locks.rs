@@ -53,6 +53,8 @@ pub(super) struct LockUsers {
     queued: SortedSet<u64>,
     /// For each lost lock, the end of the grace period in which its former holder must stop its work.
     stopping: BTreeMap<String, Time>,
+    /// The released locks whose confirmation a caller waits for. The node reports that without a notice.
+    unlocking: SortedSet<String>,
     last_user: u64,
     leave: Option<LeaveGrace>,
 }
@@ -144,6 +146,21 @@ impl Driver {
         if let Some(first) = self.first_user(name) {
             self.waiters.wake(&Topic::LockUser(first.number));
         }
+    }
+
+    /// Wakes the waiters of this lock's topic once the leader has confirmed its release.
+    pub(crate) fn await_unlock(&mut self, name: &str) {
+        self.lock_users.unlocking.insert(name.to_owned());
+    }
+
+    pub(super) fn wake_unlockers(&mut self) {
+        self.lock_users.unlocking.retain(|name| {
+            let is_unlocking = self.node.locks().is_unlocking(name);
+            if !is_unlocking {
+                self.waiters.wake(&Topic::Lock(name.clone()));
+            }
+            is_unlocking
+        });
     }
 
     /// Sends the releases that still wait for the leader's confirmation of their lock. Call this before

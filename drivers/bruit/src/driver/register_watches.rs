@@ -88,7 +88,9 @@ impl Driver {
 
     pub(super) fn on_registers_changed(&mut self, prefix: &str, result: Result<RegisterSnapshot, ErrorKind>) {
         let Some(watch) = self.callers.register_watches.by_prefix.get_mut(prefix) else { return };
-        let item = result.map_err(|kind| RegisterError::with_member_names(kind, &self.node));
+        let item = result.map_err(|kind| {
+            RegisterError::with_member_names(kind, &self.node).with_wait(&self.node, &self.monitoring.voters)
+        });
         watch.serial += 1;
         watch.latest = Some(item);
         self.waiters.wake(&Topic::Registers(prefix.to_owned()));

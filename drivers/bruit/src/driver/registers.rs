@@ -303,7 +303,10 @@ impl Driver {
                 self.queue_register_request(request, caller);
             }
             (result, caller) => {
-                let result = result.map_err(|kind| RegisterError::of_request(kind, id, &self.node));
+                let result = result.map_err(|kind| {
+                    RegisterError::of_request(kind, id, &self.node)
+                        .with_wait(&self.node, &self.monitoring.voters)
+                });
                 self.finish_register_request(caller, result);
             }
         }

@@ -24,6 +24,8 @@ pub(super) struct Subscribers {
     pub(super) view_version: u64,
     /// The number of change notices for the member maps so far.
     pub(super) store_version: u64,
+    /// Why the members and their maps were stale after the last step.
+    pub(super) staleness: Option<bruit_core::Staleness>,
     /// The cached snapshot of the view, which may be outdated.
     pub(super) view: Option<Arc<View>>,
 }

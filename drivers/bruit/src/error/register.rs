@@ -4,11 +4,12 @@ use std::error::Error;
 use std::fmt;
 
 use bruit_core::Node;
-use bruit_core::registers::{RegisterError as RegisterErrorKind, RegisterResponse, RequestId};
+use bruit_core::registers::{RegisterError as RegisterErrorKind, RegisterResponse, RegisterState, RequestId};
 use bruit_core::text::quoted;
 
 use crate::base::oneshot::Call;
 use crate::base::text::harmless;
+use crate::monitoring::lock_wait::LockWait;
 
 /// The error of a register request. Its message names the members concerned.
 ///
@@ -44,6 +45,15 @@ impl RegisterError {
             format!("{error} (key {})", quoted(key))
         };
         Self { message, failed_key: Some(key.into()), ..error }
+    }
+
+    /// Names the wait that delays the first leader, instead of blaming missing voters.
+    pub(crate) fn with_wait(self, node: &Node, voters: &[String]) -> Self {
+        let lacks_leader = self.kind == RegisterErrorKind::Unavailable(RegisterState::NoLeader);
+        match lacks_leader.then(|| LockWait::for_leader(node, voters, node.now())).flatten() {
+            Some(wait) => Self { message: format!("registers unavailable: {wait}"), ..self },
+            None => self,
+        }
     }
 
     /// Returns the key or the prefix whose condition has failed in a `write` of several registers. If several

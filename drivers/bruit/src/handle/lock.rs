@@ -12,6 +12,7 @@ use crate::driver::Driver;
 use crate::error::AcquireError;
 use crate::handle::registers::RegisterClient;
 use crate::handle::shared::{Shared, WakeUp};
+use crate::monitoring::lock_wait::LockWait;
 
 /// Returns how often a waiting caller must read the clock to notice that a lock with this TTL has expired.
 pub(crate) fn expiry_check_interval(ttl: Duration) -> Duration {
@@ -111,7 +112,25 @@ impl<W: WakeUp> LockUse<W> {
     /// Returns why a wait has ended without the lock.
     #[must_use]
     pub(crate) fn failure(&self) -> AcquireError {
-        if self.shared.lock().is_stopped() { Rejected::Stopped.into() } else { AcquireError::TimedOut }
+        let driver = self.shared.lock();
+        if driver.is_stopped() {
+            return Rejected::Stopped.into();
+        }
+
+        let state = driver.lock_state(&self.name, self.user);
+        let voters = &driver.monitoring.voters;
+        AcquireError::TimedOut(LockWait::of(driver.node(), voters, &self.name, state, driver.clock().now()))
+    }
+
+    /// Releases the lock, and returns what is needed to wait for the leader's confirmation.
+    pub(crate) fn release(self) -> Release<W> {
+        // After one TTL, the node gives the unlock up, which would look like a confirmation.
+        let timeout = self.attempt_timeout().min(self.ttl / 2);
+        let release = Release { shared: Arc::clone(&self.shared), name: self.name.clone(), timeout };
+
+        drop(self);
+        release.shared.lock().await_unlock(&release.name);
+        release
     }
 
     /// Returns the fencing token if the lock is currently held.
@@ -180,6 +199,23 @@ impl<W: WakeUp> LockUse<W> {
     #[must_use]
     pub(crate) fn state(&self) -> Option<LockState> {
         self.shared.lock().lock_state(&self.name, self.user)
+    }
+}
+
+/// A release that the leader may not have confirmed yet.
+pub(crate) struct Release<W: WakeUp> {
+    pub(crate) shared: Arc<Shared<W>>,
+    pub(crate) timeout: Duration,
+    name: String,
+}
+
+impl<W: WakeUp> Release<W> {
+    pub(crate) fn topic(&self) -> Topic {
+        Topic::Lock(self.name.clone())
+    }
+
+    pub(crate) fn is_confirmed(&self, driver: &Driver) -> bool {
+        !driver.is_stopped() && !driver.node().locks().is_unlocking(&self.name)
     }
 }
 

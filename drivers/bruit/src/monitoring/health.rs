@@ -368,7 +368,13 @@ pub fn voters(node: &Node, names: &[String]) -> Option<HealthWarning> {
             } else {
                 "the roster, which takes precedence; the"
             };
-            let text = format!("--voters differs from {roster} voters are {}", roster_voters.join(", "));
+            let remedy = if quorum.is_copy() {
+                ""
+            } else {
+                "; change them with `bruit roster add` or `bruit roster remove`"
+            };
+            let text =
+                format!("--voters differs from {roster} voters are {}{remedy}", roster_voters.join(", "));
             (WarningId::VotersDiffer, text)
         }
         FirstRoster::Own(_) | FirstRoster::Other(_) | _ => return None,

@@ -406,7 +406,7 @@ impl Bruit {
             let Ok(result) = tokio::time::timeout(HOLDER_TIMEOUT, call).await else { continue };
             return Ok(result?);
         }
-        Err(AcquireError::TimedOut)
+        Err(AcquireError::TimedOut(self.shared.lock().holder_wait()))
     }
 
     leader_methods!(@locks);

@@ -102,6 +102,16 @@ impl Lock {
         tokio::time::timeout(within, self.wait_until_held()).await.ok().flatten()
     }
 
+    /// Releases the lock like a drop, and waits until the leader has freed it. Another member's `try_acquire` then
+    /// finds it free, unless a waiter has got it.
+    ///
+    /// Returns false if no leader has confirmed the release within a lease, or half of the TTL if that is less. The
+    /// member then keeps trying, and the lock expires at the latest.
+    pub async fn release(self) -> bool {
+        let release = self.inner.release();
+        wait(&release.shared, release.topic(), release.timeout, |driver| release.is_confirmed(driver)).await
+    }
+
     /// Waits until the lock is no longer held. You must then stop the work that the lock protects within
     /// its [time to stop](Self::time_to_stop). By default, that is one lease duration (`election.lease`).
     ///

@@ -398,7 +398,7 @@ impl Bruit {
             let Some(result) = call.wait_timeout(HOLDER_TIMEOUT) else { continue };
             return Ok(result?);
         }
-        Err(AcquireError::TimedOut)
+        Err(AcquireError::TimedOut(self.shared.lock().holder_wait()))
     }
 
     leader_methods!(@locks);

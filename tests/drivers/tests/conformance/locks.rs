@@ -55,6 +55,13 @@ impl Lock {
         }
     }
 
+    fn release(self) -> bool {
+        match self {
+            Self::Udp(lock) => lock.release(),
+            Self::Tokio(lock, runtime) => runtime.block_on(lock.release()),
+        }
+    }
+
     pub(crate) fn lost(&self) {
         match self {
             Self::Udp(lock) => lock.lost(),
@@ -232,10 +239,31 @@ pub(crate) fn the_new_cluster_option_is_rejected_after_a_restart([kind, ..]: [Dr
     assert!(matches!(kind.start_at("127.0.0.1:0", "a", options), Err(StartError::NotNew)));
 }
 
+pub(crate) fn lock_is_free_on_every_member_once_its_release_returns(kinds: [DriverKind; 3]) {
+    let [_a, b, c] = cluster_of_three_with(kinds, &new_cluster(&["a"], TIMEOUT));
+    let try_acquire = |node: &Node| match node {
+        Node::Udp { bruit, .. } => bruit.try_acquire("job").map(|lock| lock.map(Lock::Udp)),
+        Node::Tokio { bruit, host, .. } => {
+            let attempt = host.handle.block_on(bruit.try_acquire("job"));
+            attempt.map(|lock| lock.map(|lock| Lock::Tokio(lock, host.handle.clone())))
+        }
+    };
+
+    let mut held = Lock::acquire(&b, TIMEOUT).expect("the lock is free");
+    for next in [&c, &b].repeat(20) {
+        assert!(held.release());
+        held = try_acquire(next).expect("the leader decides").expect("the lock is free");
+    }
+}
+
 pub(crate) fn acquire_succeeds_only_once_the_lock_is_held(kinds: [DriverKind; 3]) {
     let [a, b, _c] = cluster_of_three_with(kinds, &new_cluster(&["a"], TIMEOUT));
     let held = Lock::acquire(&a, TIMEOUT).expect("the lock is free");
-    assert_eq!(Lock::acquire(&b, LEASE / 4).err(), Some(AcquireError::TimedOut));
+    let error = Lock::acquire(&b, LEASE / 4).err();
+    assert!(
+        matches!(&error, Some(AcquireError::TimedOut(wait)) if wait.reason() == "a holds it"),
+        "{error:?}"
+    );
 
     thread::scope(|scope| {
         scope.spawn(|| a.stop());

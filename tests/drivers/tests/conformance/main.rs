@@ -105,6 +105,7 @@ conformance! {
     stopping::abandoned_queries_do_not_evict_a_query_still_in_use,
     locks::a_lock_waiter_requests_again_after_its_domain_was_inactive,
     locks::acquire_succeeds_only_once_the_lock_is_held,
+    locks::lock_is_free_on_every_member_once_its_release_returns,
     locks::each_local_lock_user_has_its_own_ttl,
     locks::the_time_to_stop_follows_a_shorter_lease_of_the_voters,
     locks::a_pending_lock_release_is_sent_when_the_node_stops,

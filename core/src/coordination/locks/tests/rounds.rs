@@ -1,7 +1,7 @@
 //! Confirmations that wait for a round, and the quick failovers that rely on them (rules E30, E38 and E39).
 
 use super::*;
-use crate::api::status::Leadership;
+use crate::api::status::{Leadership, WaitReason};
 
 const TTL: Duration = Duration::from_secs(3);
 
@@ -103,6 +103,22 @@ fn contended_lock_changes_hands_without_rounds() {
         lan.run(10);
     }
     assert!(lan.renewals() - before <= 6, "{} rounds in a second", lan.renewals() - before);
+}
+
+// Rule E24.
+#[test]
+fn member_without_a_vote_knows_of_the_wait_for_unknown_locks_until_it_ends() {
+    let mut lan = cluster();
+    let wait = |lan: &Lan| lan.nodes[&4].startup_wait(lan.now).map(|wait| wait.reason);
+    assert_eq!(wait(&lan), None);
+
+    for id in 1..=3 {
+        lan.start_with_seeds(id, lan.boot_from_disk(id), &lease_config(), &[1, 2, 3, 4]);
+    }
+    lan.millis_until(|lan| wait(lan) == Some(WaitReason::UnknownLocks));
+    lan.command(4, Command::Lock("x".into()));
+    lan.millis_until_holder(4, "x");
+    assert!(lan.millis_until(|lan| wait(lan).is_none()) < 1_500);
 }
 
 // Rule E38.

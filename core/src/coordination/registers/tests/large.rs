@@ -66,12 +66,12 @@ fn failed_condition_or_quota_changes_nothing() {
 #[test]
 fn write_that_would_ignore_a_part_is_rejected() {
     let put = || Write::put("a", "");
-    for request in [
-        RegisterRequest::write([]),
-        RegisterRequest::write([put().transient()]),
-        RegisterRequest::write([put()]).expect(Expect::Nothing),
+    for (request, rejected) in [
+        (RegisterRequest::write([]), Rejected::EmptyRegisterWrite),
+        (RegisterRequest::write([put().transient()]), Rejected::ExpiringRegister),
+        (RegisterRequest::write([put()]).expect(Expect::Nothing), Rejected::InvalidRegisterWrite),
     ] {
-        assert_eq!(request.validate(), Err(Rejected::InvalidRegisterWrite));
+        assert_eq!(request.validate(), Err(rejected));
     }
 }
 

@@ -19,6 +19,8 @@ pub(in crate::membership::swim) struct Health {
     score: u8,
     /// The time of the last valid datagram from a member.
     last_received: Time,
+    /// When the latest isolation has ended.
+    reconnected_at: Option<Time>,
     /// The time of the last event of any kind.
     last_event: Time,
     /// The setting `late_slack`.
@@ -38,7 +40,15 @@ impl Health {
         };
         let slack = settings.late_slack;
         let score_max = settings.health_max - 1;
-        Self { score: 0, last_received: now, last_event: now, slack, isolation_timeout, score_max }
+        Self {
+            score: 0,
+            last_received: now,
+            reconnected_at: None,
+            last_event: now,
+            slack,
+            isolation_timeout,
+            score_max,
+        }
     }
 
     /// Resets the times when the node starts: silence before the start does not count.
@@ -91,8 +101,16 @@ impl Health {
 
     /// Records a valid datagram from a member. Returns whether it ends a period of isolation.
     pub(in crate::membership::swim) fn on_received(&mut self, now: Time) -> bool {
-        let last = core::mem::replace(&mut self.last_received, now);
-        now.since(last) > self.isolation_timeout
+        let was_isolated = self.is_isolated(now);
+        self.last_received = now;
+        if was_isolated {
+            self.reconnected_at = Some(now);
+        }
+        was_isolated
+    }
+
+    pub(in crate::membership::swim) const fn reconnected_at(&self) -> Option<Time> {
+        self.reconnected_at
     }
 
     /// The time at which this node last received a datagram from any member.

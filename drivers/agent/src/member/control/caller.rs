@@ -2,10 +2,11 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::io::{self, BufRead as _, BufWriter, Write as _};
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bruit::errors::RecvError;
 use bruit::{Bruit, DriverNotice, Notices};
@@ -17,6 +18,7 @@ use super::capacity::{Capacity, SUBSCRIPTIONS_MAX};
 use serde::Serialize;
 
 use crate::base::paths::ignore_disconnect;
+use crate::member::send_buffer::{WATCHED_BUFFER_LINES, restore_buffer, watch_reads};
 use crate::protocol::refusal::{Code, Refusal};
 use crate::protocol::{REQUEST_BYTES_MAX, REQUEST_TOO_LARGE, Reply, Response};
 
@@ -232,12 +234,37 @@ impl Subscription<'_> {
 
     /// Waits until the node has stopped. Fails as soon as the caller is gone.
     pub(crate) fn wait_until_stopped(&self, bruit: &Bruit) -> Result<(), Refusal> {
-        let wait_for_input = |within| {
-            let mut input = [PollFd::new(self.caller.stream.as_fd(), PollFlags::POLLIN)];
-            let _ = poll(&mut input, PollTimeout::try_from(within).unwrap_or(PollTimeout::MAX));
-            None::<()>
+        self.next_item(|within| self.wait_for_input(within), bruit).map(drop)
+    }
+
+    /// Like [`wait_until_stopped`](Self::wait_until_stopped), but also returns once the caller has read nothing for `ttl`.
+    pub(crate) fn wait_while_read(&self, ttl: Duration, bruit: &Bruit) -> Result<(), Refusal> {
+        let stream = &self.caller.stream;
+        let usual_bytes = watch_reads(stream);
+        stream.set_write_timeout(Some(ttl))?;
+
+        // The buffer is full a quarter of the TTL after the last read.
+        let interval = ttl / (4 * WATCHED_BUFFER_LINES);
+        let mut sent_at = Instant::now();
+        let send_if_due = |within: Duration| {
+            self.wait_for_input(within.min(interval.saturating_sub(sent_at.elapsed())));
+            (sent_at.elapsed() >= interval).then(|| sent_at = Instant::now())?;
+            self.caller.reply(Reply::PublicationHolds {}).err()
         };
-        self.next_item(wait_for_input, bruit).map(drop)
+        let ended = self.next_item(send_if_due, bruit);
+
+        restore_buffer(stream, usual_bytes);
+        self.caller.set_timeouts()?;
+        ended.map(drop)
+    }
+
+    fn wait_for_input(&self, within: Duration) -> Option<Infallible> {
+        let mut input = [PollFd::new(self.caller.stream.as_fd(), PollFlags::POLLIN)];
+        let _ = poll(
+            &mut input,
+            PollTimeout::try_from(within + Duration::from_millis(1)).unwrap_or(PollTimeout::MAX),
+        );
+        None
     }
 
     /// Refuses the requests that have arrived during the subscription.

@@ -6,12 +6,12 @@ use std::pin::pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use rustix::net::sockopt::{set_socket_send_buffer_size, socket_send_buffer_size};
 use tokio::net::UnixStream;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::member::control::{Connection, IDLE_TIMEOUT, Resume};
+use crate::member::send_buffer::{restore_buffer, watch_reads};
 use crate::protocol::refusal::Refusal;
 use crate::protocol::{Reply, Request, Response};
 
@@ -20,8 +20,6 @@ use crate::protocol::{Reply, Request, Response};
 const REQUEST_BYTES_MAX: usize = 4_096;
 /// The limit on unsent response bytes. At this limit, the agent stops reading the client's requests.
 const UNSENT_BYTES_MAX: usize = 16 * 1_024;
-/// The send buffer of a client whose reads are watched. Linux raises it to its minimum, which holds six lines.
-const WATCHED_BUFFER_BYTES: usize = 512;
 
 /// An event that wakes a lock task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,9 +74,7 @@ impl Client {
     /// Shrinks the send buffer to a few lines, so that the agent soon notices if the client stops reading.
     pub(super) fn watch_reads(&mut self) {
         let Some((stream, _)) = &self.open else { return };
-        self.usual_buffer_bytes = socket_send_buffer_size(stream).ok();
-        // If this fails, the client's silence only shows later.
-        let _ = set_socket_send_buffer_size(stream, WATCHED_BUFFER_BYTES);
+        self.usual_buffer_bytes = watch_reads(stream);
     }
 
     /// Returns for how long the client has left its full buffer unread, or `None` if the buffer has room.
@@ -224,12 +220,8 @@ impl Client {
     /// Detaches the connection from this lock request. Queued responses are still sent. If the client sends
     /// another request, the control server takes the connection back.
     pub(super) fn finish(&mut self) {
-        if let (Some((stream, _)), Some(bytes)) = (&self.open, self.usual_buffer_bytes.take()) {
-            // Linux reports twice the size that was set.
-            let _ = set_socket_send_buffer_size(
-                stream,
-                if cfg!(target_os = "linux") { bytes / 2 } else { bytes },
-            );
+        if let Some((stream, _)) = &self.open {
+            restore_buffer(stream, self.usual_buffer_bytes.take());
         }
 
         let mut detached = Self {

@@ -291,7 +291,7 @@ impl Task<'_> {
 /// Waits until the node has sent the lock release to the leader. The node delays a release until the leader
 /// has confirmed the lock. This function polls, because no notice reports that the release was sent.
 async fn await_release(locks: &Locks, name: &str) {
-    let is_releasing = |node: &Node| node.locks().releasing().any(|lock| lock == name);
+    let is_releasing = |node: &Node| node.locks().is_unlocking(name);
     let started = Instant::now();
     while locks.bruit.read(is_releasing) && started.elapsed() < RELEASE_TIMEOUT {
         tokio::time::sleep(Duration::from_millis(1).max(started.elapsed() / 4)).await;

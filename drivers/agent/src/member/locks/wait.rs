@@ -6,12 +6,15 @@ use std::time::Duration;
 
 use bruit::Lock;
 use bruit::core::Rejected;
+use bruit::errors::{LockWait, LockWaitKind as Kind};
+use bruit::internal::lock_wait::NO_LEASES_MESSAGE;
 use tokio::time::Instant;
 
 use super::client::Event;
 use super::hold::Grant;
-use super::obstacle::{Kind, NO_LEASES_MESSAGE, Obstacle, no_voters_message, unavailability};
+use super::obstacle::{min_hold, no_voters_message};
 use super::{Task, lock_mutex};
+use crate::base::duration::millis;
 use crate::base::label::harmless;
 use crate::member::errors;
 use crate::protocol::refusal::{Code, Refusal};
@@ -92,7 +95,7 @@ impl<'a> Task<'a> {
                 Err(rejected) => self.classify_rejection(&rejected)?,
             };
 
-            let timer = self.on_obstacle(obstacle, wait)?;
+            let timer = self.on_obstacle(&obstacle, wait)?;
             match self.client.next(timer).await {
                 Event::Release | Event::ReleaseUnused | Event::Closed => {
                     return Err(Response::Ok(Reply::Done {}));
@@ -113,22 +116,19 @@ impl<'a> Task<'a> {
         }
     }
 
-    fn obstacle(&self, lock: &Lock) -> Obstacle {
+    fn obstacle(&self, lock: &Lock) -> LockWait {
         if let Some(expiry) = lock_mutex(&self.locks.min_holds).get(lock.name()) {
-            return Obstacle::min_hold(expiry.saturating_duration_since(Instant::now()));
+            return min_hold(expiry.saturating_duration_since(Instant::now()));
         }
         let state = lock.state();
         let now = self.locks.bruit.clock().now();
-        self.locks.bruit.read(|node| {
-            unavailability(node, &self.locks.voters, now)
-                .unwrap_or_else(|| Obstacle::of(node, lock.name(), state, now))
-        })
+        self.locks.bruit.read(|node| LockWait::of(node, &self.locks.voters, lock.name(), state, now))
     }
 
     /// Returns the reason to keep waiting if the node's rejection is temporary. If it is permanent, fails
     /// with the response for the client.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few rejections need their own text")]
-    fn classify_rejection(&self, rejected: &Rejected) -> Result<Obstacle, Response> {
+    fn classify_rejection(&self, rejected: &Rejected) -> Result<LockWait, Response> {
         let (is_temporary, text) = self.locks.bruit.read(|node| match rejected {
             // A missing roster may be temporary, because other agents may have been started with --voters.
             Rejected::NoRoster => {
@@ -143,7 +143,7 @@ impl<'a> Task<'a> {
         });
 
         if is_temporary {
-            Ok(Obstacle::new(Kind::Rejected, text))
+            Ok(LockWait::new(Kind::NotReady, text))
         } else {
             Err(self.refusal(Code::of(rejected), &text))
         }
@@ -151,30 +151,33 @@ impl<'a> Task<'a> {
 
     /// Handles a request that cannot be granted yet: either fails it, or tells the client why it must wait.
     /// Returns the time of the next check, unless a notice triggers one earlier.
-    fn on_obstacle(&mut self, obstacle: Obstacle, wait: &mut Wait) -> Result<Option<Instant>, Response> {
+    fn on_obstacle(&mut self, obstacle: &LockWait, wait: &mut Wait) -> Result<Option<Instant>, Response> {
         let now = Instant::now();
-        let is_unanswered = obstacle.kind == Kind::NoResponse;
+        let is_unanswered = obstacle.kind() == Kind::NoResponse;
         wait.unanswered_since = is_unanswered.then(|| wait.unanswered_since.unwrap_or(now));
         let overdue = wait.unanswered_since.map(|since| since + LEADER_TIMEOUT);
         let is_pending = overdue.is_some_and(|overdue| now < overdue);
 
-        let text = obstacle.text();
+        let text = obstacle.to_string();
         let name = harmless(&self.request.name);
         if self.request.attempt && !is_pending || wait.deadline.is_some_and(|deadline| deadline <= now) {
-            return Err(match (obstacle.kind, self.request.attempt) {
+            return Err(match (obstacle.kind(), self.request.attempt) {
                 (Kind::Held, _) | (Kind::NoResponse | Kind::Unknown, false) => {
-                    Response::Ok(Reply::LockBusy { text: format!("{name}: {text}") })
+                    Response::Ok(Reply::LockBusy {
+                        text: format!("{name}: {text}"),
+                        retry_ms: obstacle.remaining().map(millis),
+                    })
                 }
                 (_, true) => self.refusal(Code::NotReady, &format!("{text}; use --wait to wait for it")),
-                (Kind::Rejected, false) => self.refusal(Code::NotReady, &text),
+                (_, false) => self.refusal(Code::NotReady, &text),
             });
         }
 
-        let retry = (obstacle.kind == Kind::Rejected).then(|| now + RETRY_INTERVAL);
+        let retry = (obstacle.kind() == Kind::NotReady).then(|| now + RETRY_INTERVAL);
         let quiet_until = wait.started + WAIT_NOTICE_DELAY;
-        if !is_pending && quiet_until <= now && wait.reported.as_ref() != Some(&obstacle.reason) {
+        if !is_pending && quiet_until <= now && wait.reported.as_deref() != Some(obstacle.reason()) {
             self.client.send_status(Reply::LockWaits { text: format!("waiting for {name}: {text}") });
-            wait.reported = Some(obstacle.reason);
+            wait.reported = Some(obstacle.reason().to_owned());
         }
 
         Ok([wait.deadline, overdue, retry, Some(quiet_until)]

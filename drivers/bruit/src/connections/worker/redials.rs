@@ -42,12 +42,17 @@ impl Redials {
         let Some(address) = self.0.get(&to) else { return false };
         let waited = now - address.dialled_at;
 
-        // A timeout has been a pause already. A refusal is cheap, and shows a host whose member may start soon.
-        let failing = address.failing_since.filter(|_| address.error != Some(ErrorKind::ConnectionRefused));
-        let pause =
-            failing.map_or(Duration::ZERO, |since| (address.dialled_at - since).saturating_sub(PATIENCE));
+        let pause = address
+            .failing_since
+            .map_or(Duration::ZERO, |since| (address.dialled_at - since).saturating_sub(PATIENCE));
+
+        // A timeout has been a pause already.
         let has_failed_quickly = address.error.is_some_and(|error| error != ErrorKind::TimedOut);
         has_failed_quickly && waited < REDIAL_PAUSE || waited < pause.min(PAUSE_MAX) && is_connected()
+    }
+
+    pub(super) fn has_worked(&self, to: SocketAddr) -> bool {
+        self.0.get(&to).is_some_and(|address| address.failing_since.is_none())
     }
 
     pub(super) fn on_failure(&mut self, to: SocketAddr, error: ErrorKind, now: Instant) {
@@ -100,9 +105,8 @@ mod tests {
     #[test]
     fn only_a_connected_member_backs_off_from_an_address_that_has_never_responded() {
         assert!(late_dials(Redials::default(), ErrorKind::TimedOut, true) <= 1);
-        assert!(late_dials(Redials::default(), ErrorKind::HostUnreachable, true) <= 1);
+        assert!(late_dials(Redials::default(), ErrorKind::ConnectionRefused, true) <= 1);
         assert_eq!(late_dials(Redials::default(), ErrorKind::TimedOut, false), 60);
-        assert_eq!(late_dials(Redials::default(), ErrorKind::ConnectionRefused, true), 60);
 
         let mut reached = Redials::default();
         reached.on_reached(([10, 0, 0, 1], 1).into(), Instant::now());
