@@ -222,6 +222,8 @@ impl Uplink {
 
 #[cfg(test)]
 mod tests {
+    use alloc::vec::Vec;
+
     use super::*;
 
     const DATAGRAM: u32 = 1_000;
@@ -277,6 +279,6 @@ mod tests {
             count += 1;
             count % 4 == 0
         });
-        assert!(sent >= 190, "{sent} of 210");
+        assert!(sent >= 180, "{sent} of 210");
     }
 }

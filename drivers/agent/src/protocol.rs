@@ -638,5 +638,5 @@ impl DownReasonView {
 /// can refuse it (rule D10).
 pub(crate) const BUSY_DELETE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
-/// How long a KV request waits for the initial KV sync.
+/// How long a request waits for the initial sync of the KV store or the member maps.
 pub(crate) const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(20);

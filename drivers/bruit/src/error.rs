@@ -1,6 +1,7 @@
 //! The error types of the drivers' public API.
 
 pub(crate) mod json;
+pub(crate) mod lock_wait;
 pub(crate) mod register;
 
 use std::error::Error;
@@ -15,8 +16,8 @@ use crate::base::text::harmless;
 use crate::disk::journal::JournalError;
 use crate::disk::keyring::KeyFileError;
 use crate::disk::state::StateError;
+use crate::error::lock_wait::LockWait;
 use crate::error::register::RegisterError;
-use crate::monitoring::lock_wait::LockWait;
 
 /// Formats an error with all its sources.
 pub(crate) fn with_sources(error: &dyn Error) -> String {

@@ -89,9 +89,9 @@ pub mod coordination {
 /// The error types.
 pub mod errors {
     pub use crate::base::trouble::{BadLine, Trouble};
+    pub use crate::error::lock_wait::{LockWait, LockWaitKind};
     pub use crate::error::register::RegisterError;
     pub use crate::error::{AcquireError, JoinError, RequestError, RotateError, StartError, ValueError};
-    pub use crate::monitoring::lock_wait::{LockWait, LockWaitKind};
     pub use crate::monitoring::stop::StopReason;
     pub use crate::schedule::ScheduleError;
     pub use crate::subscriptions::notices::RecvError;

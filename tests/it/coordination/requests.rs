@@ -165,6 +165,7 @@ fn ten_times_the_capacity_of_a_thin_link_starves_no_other_protocol() -> Checked 
 // Rule G11.
 #[test]
 #[ignore = "long"]
+#[cfg(any(clippy, not(debug_assertions)))]
 fn requests_to_many_owners_fill_a_thin_uplink_without_flooding_it() -> Checked {
     const OWNERS: u32 = 16;
     const KBIT: u32 = 400;
@@ -213,6 +214,7 @@ fn datagrams_follow_the_mtu_of_their_path_in_both_directions() -> Checked {
         let sender = service.node(SENDER);
         let stats = sender.stats();
         let mean = (stats.bytes_sent - before.bytes_sent) / (stats.datagrams_sent - before.datagrams_sent);
+        println!("{mean} bytes at an MTU of {mtu}");
         assert!(bytes_per_datagram.contains(&mean), "{mean} bytes at an MTU of {mtu}");
     }
 

@@ -17,7 +17,7 @@ const CORE_LAYERS: [(&str, &[&str]); 9] = [
     ("base", &[REST]),
     ("wire", &[REST]),
     ("api", &["status", "error", "config", REST, "state_file"]),
-    ("transport", &["link", "congestion", "context", "reconcile"]),
+    ("transport", &["congestion", "uplink", "link", "context", "reconcile"]),
     ("membership", &["swim", "quorum", "placement"]),
     ("data", &["startup", "source_trials", "durability", "change_log", "broadcast", "query", "store", "kv"]),
     ("coordination", &["election", "locks", "shards", "requests", "registers", "explain", "admin"]),

@@ -41,12 +41,17 @@ fn cluster() -> Lan {
 }
 
 fn cluster_with(config: &Config) -> Lan {
+    let mut lan = cluster_with_new_roster(config);
+    lan.run(32_000);
+    lan
+}
+
+fn cluster_with_new_roster(config: &Config) -> Lan {
     let mut lan = Lan::with(4, config);
     lan.run(4_000);
     let seat = |id: u64| (NodeId(id), Seat::voter(format!("node-{id}")));
     let roster = Roster { nodes: (1..=3).map(seat).collect(), ..Roster::default() };
     lan.command(1, Command::ChangeRoster(RosterChange::Replace(roster)));
-    lan.run(32_000);
     lan
 }
 

@@ -35,7 +35,7 @@ fn escaping_of_output_preserves_unicode_combining_marks() {
     let a = Agent::start_with_args(dir.path(), "a", &[&seed], &["--voters", "मुंबई,\u{1b}[31m"]);
     let status = a.cli_ok(&["status"]);
     assert!(status.contains("मुंबई, \\u{1b}[31m"), "{status}");
-    let refusal = String::from_utf8(a.cli(&["get", "मुंबई\u{1b}"]).stderr).expect("valid UTF-8");
+    let refusal = String::from_utf8(a.cli(&["delete", "मुंबई\u{1b}"]).stderr).expect("valid UTF-8");
     assert!(refusal.contains("\"मुंबई\\u{1b}\""), "{refusal}");
 }
 

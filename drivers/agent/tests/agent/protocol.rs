@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::locks::lock;
-use crate::support::{Agent, DOCS, bruit, command, wait_until};
+use crate::support::{Agent, DOCS, bruit, wait_until};
 
 const MEMBERS: &str = r#"{"do":"members"}"#;
 const GET: &str = r#"{"do":"kv_get","key":"k"}"#;

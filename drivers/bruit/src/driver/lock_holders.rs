@@ -7,7 +7,7 @@ use bruit_core::{Command, Event, NodeId, Outbox, Rejected};
 
 use super::Driver;
 use crate::base::oneshot::Call;
-use crate::monitoring::lock_wait::LockWait;
+use crate::error::lock_wait::LockWait;
 
 /// How long a caller waits for the leader before it asks again, and how often it asks.
 pub(crate) const HOLDER_TIMEOUT: Duration = Duration::from_millis(500);

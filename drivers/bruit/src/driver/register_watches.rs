@@ -8,6 +8,7 @@ use bruit_core::{Command, Event, Outbox, Rejected, Time};
 
 use super::Driver;
 use crate::base::waiters::Topic;
+use crate::error::lock_wait::LockWait;
 use crate::error::register::RegisterError;
 
 /// The pause before a watch that the node has rejected is started again, for example after the join.
@@ -89,7 +90,8 @@ impl Driver {
     pub(super) fn on_registers_changed(&mut self, prefix: &str, result: Result<RegisterSnapshot, ErrorKind>) {
         let Some(watch) = self.callers.register_watches.by_prefix.get_mut(prefix) else { return };
         let item = result.map_err(|kind| {
-            RegisterError::with_member_names(kind, &self.node).with_wait(&self.node, &self.monitoring.voters)
+            RegisterError::with_member_names(kind, &self.node)
+                .with_wait(|| LockWait::for_leader(&self.node, &self.monitoring.voters, self.clock.now()))
         });
         watch.serial += 1;
         watch.latest = Some(item);

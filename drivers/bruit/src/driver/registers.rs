@@ -16,6 +16,7 @@ use super::callers::Issuer;
 use super::register_callers::{CallKind, Caller, Recipient};
 use super::update_batch::{Application, ProgressCall, UpdateId};
 use super::update_turns::{Offer, Timeouts, TurnRequest, Turns};
+use crate::error::lock_wait::LockWait;
 use crate::error::register::{RegisterCall, RegisterError, RegisterResult};
 use crate::platform::simulator::Simulator;
 use crate::subscriptions::notices::DriverNotice;
@@ -304,8 +305,9 @@ impl Driver {
             }
             (result, caller) => {
                 let result = result.map_err(|kind| {
-                    RegisterError::of_request(kind, id, &self.node)
-                        .with_wait(&self.node, &self.monitoring.voters)
+                    RegisterError::of_request(kind, id, &self.node).with_wait(|| {
+                        LockWait::for_leader(&self.node, &self.monitoring.voters, self.clock.now())
+                    })
                 });
                 self.finish_register_request(caller, result);
             }

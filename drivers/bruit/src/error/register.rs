@@ -9,7 +9,7 @@ use bruit_core::text::quoted;
 
 use crate::base::oneshot::Call;
 use crate::base::text::harmless;
-use crate::monitoring::lock_wait::LockWait;
+use crate::error::lock_wait::LockWait;
 
 /// The error of a register request. Its message names the members concerned.
 ///
@@ -47,10 +47,10 @@ impl RegisterError {
         Self { message, failed_key: Some(key.into()), ..error }
     }
 
-    /// Names the wait that delays the first leader, instead of blaming missing voters.
-    pub(crate) fn with_wait(self, node: &Node, voters: &[String]) -> Self {
+    /// Names the wait that delays a leader, if there is one, instead of blaming missing voters.
+    pub(crate) fn with_wait(self, wait: impl FnOnce() -> Option<LockWait>) -> Self {
         let lacks_leader = self.kind == RegisterErrorKind::Unavailable(RegisterState::NoLeader);
-        match lacks_leader.then(|| LockWait::for_leader(node, voters, node.now())).flatten() {
+        match lacks_leader.then(wait).flatten() {
             Some(wait) => Self { message: format!("registers unavailable: {wait}"), ..self },
             None => self,
         }

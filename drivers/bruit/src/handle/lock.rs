@@ -10,9 +10,9 @@ use bruit_core::locks::LockState;
 use crate::base::waiters::Topic;
 use crate::driver::Driver;
 use crate::error::AcquireError;
+use crate::error::lock_wait::LockWait;
 use crate::handle::registers::RegisterClient;
 use crate::handle::shared::{Shared, WakeUp};
-use crate::monitoring::lock_wait::LockWait;
 
 /// Returns how often a waiting caller must read the clock to notice that a lock with this TTL has expired.
 pub(crate) fn expiry_check_interval(ttl: Duration) -> Duration {

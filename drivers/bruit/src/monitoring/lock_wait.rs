@@ -1,6 +1,5 @@
 //! Explains why a lock is not granted, and estimates the remaining wait.
 
-use std::fmt;
 use std::time::Duration;
 
 use bruit_core::election::{Leadership, WaitReason};
@@ -9,7 +8,8 @@ use bruit_core::quorum::{QuorumState, Reason};
 use bruit_core::{MemberState, Node, NodeId, Time};
 
 use super::health;
-use crate::base::text::{node_label, span};
+use crate::base::text::node_label;
+use crate::error::lock_wait::{LockWait, LockWaitKind};
 
 /// Why a roster's voters grant no locks.
 pub const NO_LEASES_MESSAGE: &str =
@@ -17,66 +17,7 @@ pub const NO_LEASES_MESSAGE: &str =
 /// Why a member that has just started rejects commands.
 pub const NOT_JOINED_MESSAGE: &str = "not joined yet: no member has been contacted yet, or another process is using this member's name; see its log";
 
-/// The class of a [`LockWait`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum LockWaitKind {
-    /// The leader has not responded yet.
-    NoResponse,
-    /// The lock has a holder.
-    Held,
-    /// There is no leader, or the leader still waits for the locks of an earlier one.
-    Unknown,
-    /// This member has not joined, or the cluster has no roster yet.
-    NotReady,
-}
-
-/// Why a lock has not been granted. Its message names the cause, and the remaining time if that is known.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LockWait {
-    kind: LockWaitKind,
-    reason: String,
-    /// The remaining time, after the words that introduce it.
-    remaining: Option<(&'static str, Duration)>,
-}
-
-impl fmt::Display for LockWait {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.reason)?;
-        self.remaining.map_or(Ok(()), |(words, time)| write!(f, "{words} {}", span(time)))
-    }
-}
-
 impl LockWait {
-    /// Returns the class of the cause.
-    #[must_use]
-    pub const fn kind(&self) -> LockWaitKind {
-        self.kind
-    }
-
-    /// Returns the message without the remaining time.
-    #[must_use]
-    pub fn reason(&self) -> &str {
-        &self.reason
-    }
-
-    /// Returns for how long the cause normally lasts from now on, if that is known.
-    #[must_use]
-    pub fn remaining(&self) -> Option<Duration> {
-        self.remaining.map(|(_, time)| time)
-    }
-
-    #[doc(hidden)]
-    pub fn new(kind: LockWaitKind, reason: impl Into<String>) -> Self {
-        Self { kind, reason: reason.into(), remaining: None }
-    }
-
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_time(self, words: &'static str, time: Duration) -> Self {
-        Self { remaining: Some((words, time)), ..self }
-    }
-
     /// Explains a request in this `state`. `voters` are the names that this member was configured with.
     #[doc(hidden)]
     #[must_use]

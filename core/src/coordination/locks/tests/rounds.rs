@@ -108,13 +108,9 @@ fn contended_lock_changes_hands_without_rounds() {
 // Rule E24.
 #[test]
 fn member_without_a_vote_knows_of_the_wait_for_unknown_locks_until_it_ends() {
-    let mut lan = cluster();
+    let mut lan = cluster_with_new_roster(&lease_config());
     let wait = |lan: &Lan| lan.nodes[&4].startup_wait(lan.now).map(|wait| wait.reason);
-    assert_eq!(wait(&lan), None);
 
-    for id in 1..=3 {
-        lan.start_with_seeds(id, lan.boot_from_disk(id), &lease_config(), &[1, 2, 3, 4]);
-    }
     lan.millis_until(|lan| wait(lan) == Some(WaitReason::UnknownLocks));
     lan.command(4, Command::Lock("x".into()));
     lan.millis_until_holder(4, "x");

@@ -7,7 +7,6 @@ use core::time::Duration;
 
 use serde::Serialize;
 
-use super::connection::is_at_or_after;
 use crate::base::backoff::Backoff;
 use crate::base::time::Time;
 
@@ -19,6 +18,11 @@ const PAUSE: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(
 /// A window has room for at least this many datagrams, so that one loss does not empty it, and so that a slow link
 /// keeps its short datagrams.
 const DATAGRAMS_PER_WINDOW: usize = 4;
+
+/// Markers wrap around, so one that is half of their range ahead of another counts as earlier.
+pub(super) const fn is_at_or_after(marker: u32, other: u32) -> bool {
+    marker.wrapping_sub(other) < u32::MAX / 2
+}
 
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 #[cfg_attr(feature = "replay", derive(serde::Deserialize))]
