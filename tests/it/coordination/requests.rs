@@ -214,7 +214,6 @@ fn datagrams_follow_the_mtu_of_their_path_in_both_directions() -> Checked {
         let sender = service.node(SENDER);
         let stats = sender.stats();
         let mean = (stats.bytes_sent - before.bytes_sent) / (stats.datagrams_sent - before.datagrams_sent);
-        println!("{mean} bytes at an MTU of {mtu}");
         assert!(bytes_per_datagram.contains(&mean), "{mean} bytes at an MTU of {mtu}");
     }
 

@@ -1,7 +1,7 @@
 //! Finds out whether a channel's path carries datagrams above the setting `mtu` (RFC 8899; rule J12).
 //!
-//! A *probe* is a frame with a marker, which is padded to the next size. Its echo confirms that size, and the echo of a
-//! later marker shows its loss.
+//! A *probe* is a frame with a marker, which is padded to the next size. Its echo confirms that size. The echo of a
+//! later marker suggests its loss, and starts a pause.
 
 use core::time::Duration;
 
@@ -31,13 +31,21 @@ struct Attempts {
     next_at: Time,
 }
 
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(feature = "replay", derive(serde::Deserialize))]
+struct Probe {
+    marker: u32,
+    /// Whether a later marker was echoed first. Shorter datagrams can overtake a probe, so its echo still counts.
+    is_overtaken: bool,
+}
+
 #[derive(Clone, Debug, Default, Serialize)]
 #[cfg_attr(feature = "replay", derive(serde::Deserialize))]
 pub(super) struct PathMtu {
     /// How many of the [`SIZES`] have been confirmed since the last loss.
     confirmed: usize,
-    /// The marker of the probe for the next size, while that is in flight.
-    probe: Option<u32>,
+    /// The latest probe for the next size.
+    probe: Option<Probe>,
     attempts: [Attempts; SIZES.len()],
 }
 
@@ -52,21 +60,24 @@ impl PathMtu {
     pub(super) fn due_probe(&self, window: usize, now: Time) -> Option<u16> {
         let size = *SIZES.get(self.confirmed)?;
         let useful_from = usize::from(SIZES[0]) * DATAGRAMS_PER_WINDOW * (self.confirmed + 1);
-        (self.probe.is_none() && window >= useful_from && now >= self.attempts[self.confirmed].next_at)
+        let is_in_flight = self.probe.is_some_and(|probe| !probe.is_overtaken);
+        (!is_in_flight && window >= useful_from && now >= self.attempts[self.confirmed].next_at)
             .then_some(size)
     }
 
     pub(super) const fn on_probe(&mut self, marker: u32) {
-        self.probe = Some(marker);
+        self.probe = Some(Probe { marker, is_overtaken: false });
     }
 
     pub(super) fn on_echo(&mut self, echo: u32, now: Time) {
-        let Some(probe) = self.probe.take_if(|probe| is_at_or_after(echo, *probe)) else { return };
+        let Some(probe) = &mut self.probe else { return };
         let attempts = &mut self.attempts[self.confirmed];
-        if echo == probe {
+        if echo == probe.marker {
             *attempts = Attempts::default();
             self.confirmed += 1;
-        } else {
+            self.probe = None;
+        } else if !probe.is_overtaken && is_at_or_after(echo, probe.marker) {
+            probe.is_overtaken = true;
             attempts.next_at = now + PAUSE.nth(attempts.failures);
             attempts.failures = attempts.failures.saturating_add(1);
         }
