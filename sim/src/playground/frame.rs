@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use bruit_core::election::Leadership;
 use bruit_core::locks::LockState;
+use bruit_core::shards::ShardsState;
 use bruit_core::{Node, Time};
 use serde::Serialize;
 
@@ -42,6 +43,20 @@ pub(super) struct Frame {
     /// The size of the shard set.
     shards: u16,
     shares: Vec<Share>,
+    /// What delays the leader or the shards, other than a missing majority or a lock that must expire.
+    wait: Option<Wait>,
+}
+
+/// A wait of a cluster that starts.
+#[derive(Debug, Serialize)]
+#[serde(tag = "for", rename_all = "kebab-case")]
+enum Wait {
+    /// The first roster needs all voters, and not only their majority.
+    Voters,
+    /// The shard set needs `min_members` members with a weight.
+    Members { have: u32, need: u32 },
+    /// A member reports a [start-up wait](Node::startup_wait), which ends by itself.
+    Startup,
 }
 
 /// A member's part of the shard set.
@@ -86,8 +101,34 @@ impl Frame {
             news: recent_items(cluster, run, now),
             shards: run.shards,
             shares: cluster.indices().map(|index| share(cluster, index).unwrap_or_default()).collect(),
+            wait: wait(cluster, run.voters()),
         }
     }
+}
+
+fn wait(cluster: &Cluster<Member>, voters: u32) -> Option<Wait> {
+    let is_starting =
+        |index| cluster.node(index).is_some_and(|node| node.startup_wait(cluster.local_now(index)).is_some());
+    let missing_members = |index| {
+        let ShardsState::TooFewMembers { have, need } = cluster.node(index)?.shards(SHARD_SET_NAME)?.state()
+        else {
+            return None;
+        };
+        Some(Wait::Members { have, need })
+    };
+
+    if lacks_first_roster(cluster, voters) {
+        return Some(Wait::Voters);
+    }
+    let members = cluster.indices().find_map(missing_members);
+    members.or_else(|| cluster.indices().any(is_starting).then_some(Wait::Startup))
+}
+
+/// Returns whether a running voter has no roster, and the running voters that have one are no majority.
+fn lacks_first_roster(cluster: &Cluster<Member>, voters: u32) -> bool {
+    let running = (0..voters).filter_map(|voter| cluster.node(Index(voter)));
+    let with_roster = running.clone().filter(|node| node.quorum().roster().is_some()).count();
+    with_roster < running.count() && 2 * with_roster <= voters as usize
 }
 
 /// Encodes a member's view with one digit per member.

@@ -26,8 +26,6 @@ pub(super) const RUN_DURATION_MAX: Duration = Duration::from_secs(3_600);
 const TAIL_DURATION: Duration = Duration::from_secs(30);
 /// The number of voters. The first members are the voters, and joining members use them as seeds.
 const VOTERS: u32 = 5;
-/// The time at which a run without shards creates its roster.
-const ROSTER_AT: Duration = Duration::from_secs(1);
 /// The name of the shard set.
 pub(super) const SHARD_SET_NAME: &str = "work";
 
@@ -234,26 +232,25 @@ impl Run {
         Outcome::of(&sim, &audit, result)
     }
 
-    fn voters(&self) -> u32 {
+    pub(super) fn voters(&self) -> u32 {
         VOTERS.min(self.nodes)
     }
 
     /// Returns the scheduled operations that create the roster and open the shard set.
     fn setup_acts(&self) -> Vec<Act> {
-        let voters = self.voters();
-        if self.shards == 0 {
-            let node = Index(0);
-            let first = Index(0);
-            return vec![Act { at: ROSTER_AT, op: Op::Voters { node, first, voters, force: false } }];
+        // Named voters create the roster whenever they first all run. A cluster that is declared new skips
+        // the start-up wait.
+        let mut ops = vec![Op::NameVoters { voters: self.voters() }, Op::NewCluster];
+        if self.shards > 0 {
+            ops.push(Op::OpenShards {
+                name: SHARD_SET_NAME.to_owned(),
+                count: self.shards,
+                min_members: self.nodes,
+                ttl: None,
+            });
         }
-        let open = Op::OpenShards {
-            name: SHARD_SET_NAME.to_owned(),
-            count: self.shards,
-            min_members: self.nodes,
-            ttl: None,
-        };
-        // A cluster that is declared new assigns its shards without the start-up wait.
-        [Op::NameVoters { voters }, Op::NewCluster, open].map(|op| Act { at: Duration::ZERO, op }).into()
+
+        ops.into_iter().map(|op| Act { at: Duration::ZERO, op }).collect()
     }
 
     pub(super) fn op(&self, action: &Action) -> Op {

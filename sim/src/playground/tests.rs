@@ -85,6 +85,33 @@ fn shards_are_reassigned_when_the_available_members_change() {
 }
 
 #[test]
+fn a_voter_that_crashed_at_the_start_completes_the_cluster_when_it_restarts() {
+    let frame = last_response(&["open nodes=6&seed=7&1ms=crash:n1&3s=start:n1", "run 50000"]);
+    assert_eq!(frame["leads"].as_array().map(Vec::len), Some(1), "{frame}");
+}
+
+#[test]
+fn a_new_cluster_reports_that_it_waits_for_all_voters() {
+    for fault in ["1ms=crash:n1", "1ms=crash:n5", "1ms=cut:n1", "shards=6&1ms=crash:n1"] {
+        let frame = last_response(&[&format!("open nodes=6&seed=7&{fault}"), "run 5000"]);
+        assert_eq!(frame["leads"], serde_json::json!([]), "{fault}");
+        assert_eq!(frame["wait"]["for"], "voters", "{fault}");
+    }
+}
+
+#[test]
+fn a_lost_majority_is_not_reported_as_the_wait_of_a_new_cluster() {
+    let frame = last_response(&["open nodes=5&seed=7&3s=crash:n1&3s=crash:n2&3s=crash:n3", "run 6000"]);
+    assert_eq!(frame["wait"], serde_json::Value::Null);
+}
+
+#[test]
+fn a_shard_set_reports_that_it_waits_for_members() {
+    let frame = last_response(&["open nodes=6&seed=7&shards=6&1ms=crash:n6", "run 15000"]);
+    assert_eq!(frame["wait"], serde_json::json!({ "for": "members", "have": 5, "need": 6 }));
+}
+
+#[test]
 fn invalid_url_is_rejected_with_reason() {
     for (text, part) in [
         ("nodes=101", "`nodes` is 101, and must be 1 to 100"),
