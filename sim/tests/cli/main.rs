@@ -59,6 +59,32 @@ fn similar_lines_are_collapsed_only_in_text_output() {
 }
 
 #[test]
+fn the_command_of_a_paused_playground_prints_the_trace_of_the_page() {
+    let sessions: [&[&str]; 3] = [
+        &["open nodes=5&seed=7", "click crash:n1", "run 2000", "click start:n1", "run 6000"],
+        &["open nodes=3&seed=7&shards=4", "run 7000", "click join", "click say:n2:it%27s", "run 9500"],
+        // After a rewind, the page is paused before the last action.
+        &["open nodes=3&seed=7", "run 2000", "click cut:n3", "run 5000", "click heal", "run 3999"],
+    ];
+
+    for requests in sessions {
+        let mut playground = bruit_sim::playground::Playground::default();
+        let mut frame = serde_json::Value::Null;
+        for request in requests {
+            frame = serde_json::from_str(&playground.ask(request)).expect("the response is JSON");
+        }
+        let text = |field: &str| frame[field].as_str().expect("the field is a string");
+        let at = frame["at"].as_u64().expect("the time is a number");
+
+        let output = run(&["run", &format!("{}&until={at}ms", text("address"))]);
+
+        let printed = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(output.status.code(), Some(0), "{printed}");
+        assert!(printed.contains(&format!("trace {} at {} s,", text("trace"), at / 1000)), "{printed}");
+    }
+}
+
+#[test]
 fn help_is_not_an_error() {
     let output = run(&["--help"]);
     assert_eq!(output.status.code(), Some(0));
