@@ -143,11 +143,18 @@ function pauseAsIdle() {
   state.idle = true;
   part("notice").textContent = `Paused after ${IDLE / 1000} s without an action, because each action replays `
     + "the run from its start. Press Play or take an action to continue.";
+  html(part("notice"), "button", "Close", { type: "button", onclick: closeNotice });
+}
+
+function closeNotice() {
+  // Removing the focused button would drop the focus.
+  if (part("notice").contains(document.activeElement)) part("play").focus({ preventScroll: true });
+  part("notice").replaceChildren();
 }
 
 function clearIdle() {
   state.idle = false;
-  part("notice").textContent = "";
+  closeNotice();
 }
 
 function play() {
@@ -202,7 +209,7 @@ function show(answer = frame) {
   const { views, sides, leads, leaders, shares, clicks } = frame;
   // Rewinding can remove a member that has joined.
   chosen = Math.min(chosen, views.length - 1);
-  renew("verdict", [views, leads, leaders, sides, shares], tellVerdict);
+  renew("verdict", [views, leads, leaders, sides, shares, frame.wait], tellVerdict);
   renew("map", [views, sides, columns, leads, shares, chosen, map.clientWidth, innerHeight], paint);
   renew("member", [chosen, views[chosen], views.length, leaders, leads, sides, columns, shares[chosen]], tellMember);
   renew("clicks", clicks, tellClicks);
@@ -226,13 +233,13 @@ function headline() {
 
   if (hasSharedShard()) return ["bad", "✗ A shard has two owners"];
   if (!members.length) return ["bad", "✗ All members have crashed"];
+  if (waitsForVoters() && remedyForVoters()) return ["bad", "✗ No leader: a new cluster waits for all its voters"];
   if (frame.sides) return ["busy", `Network partition (${sides().join(" | ")}): each side keeps running with its own view`];
 
   // Without a majority of the voters, the cluster cannot recover until the user restarts one.
-  const running = voters().filter(isMember).length;
-  if (2 * running <= voters().length) {
+  if (lacksQuorum()) {
     const shards = free ? `. ${lackOfOwners(free)}` : "";
-    return ["bad", `✗ No quorum: ${voters().length - running} of ${counted(voters().length, "voter")} crashed${shards}`];
+    return ["bad", `✗ No quorum: ${crashedVoters().length} of ${counted(voters().length, "voter")} crashed${shards}`];
   }
 
   if (current < members.length) {
@@ -263,14 +270,36 @@ function tellVerdict() {
 }
 
 const voters = () => [...Array(Math.min(VOTERS, Number(parameter("nodes")))).keys()];
+const crashedVoters = () => voters().filter((voter) => !isMember(voter));
+const lacksQuorum = () => 2 * crashedVoters().length >= voters().length;
+const areVotersPartitioned = () => voters().some((voter) => frame.sides[voter] !== frame.sides[0]);
+const waitsForVoters = () => !frame.leads.length && frame.wait?.for === "voters";
 const hasSharedShard = () => frame.shares.flatMap(({ owns }) => owns).length + unowned().length > frame.shards;
 const sides = () => [...new Set(frame.sides)].map((side) => group([...frame.views.keys()].filter((member) => frame.sides[member] === side)));
 
-function leadership() {
+/** Returns what the user must do so that all voters meet, or "" if nothing prevents that. */
+function remedyForVoters() {
+  const crashed = group(crashedVoters());
+  if (!crashed) return areVotersPartitioned() ? "Heal the network." : "";
+  return `Restart ${crashed}${areVotersPartitioned() ? ", and heal the network" : ""}.`;
+}
+
+function lackOfLeader() {
   const names = group(voters());
-  if (!frame.leads.length) return `No leader: an election needs a majority of the voters (${names}).`;
+  if (waitsForVoters()) return `The first election starts after all voters (${names}) have met. ${remedyForVoters()}`;
+  if (lacksQuorum() || areVotersPartitioned()) return `No leader: an election needs a majority of the voters (${names}).`;
+  return frame.wait?.for === "startup" ? "No leader: a voter is in its start-up wait." : "The voters are electing a leader.";
+}
+
+function leadership() {
+  if (!frame.leads.length) return lackOfLeader();
+
+  const names = group(voters());
   const leader = group(frame.leads.map((leader) => leader - 1));
-  return frame.sides ? `${leader} leads. Only a side with a majority of the voters (${names}) can keep a leader.` : `${leader} leads.`;
+  if (lacksQuorum()) return `${leader} cannot renew its lease, which is about to expire.`;
+  // The banner has room for only one explanation, and that of the waiting shards matters more.
+  if (!frame.sides || frame.wait?.for === "members") return `${leader} leads.`;
+  return `${leader} leads. Only a side with a majority of the voters (${names}) can keep a leader.`;
 }
 
 function ownership() {
@@ -280,8 +309,19 @@ function ownership() {
   const free = unowned().length;
   if (!free) return `${frame.shards === 1 ? "The shard" : `Each of the ${frame.shards} shards`} has exactly one owner.`;
 
-  const why = frame.leads.length && free < frame.shards ? "the former owner's lock to expire" : "an owner";
-  return `${free} ${free > 1 ? "shards wait" : "shard waits"} for ${why}.`;
+  return `${free} ${free > 1 ? "shards wait" : "shard waits"} for ${awaitedByShards(free)}.`;
+}
+
+/** Returns what the `free` shards without an owner wait for. */
+function awaitedByShards(free) {
+  const { leads, shards, wait } = frame;
+  if (!leads.length) return "a leader";
+  if (free < shards) return "the former owner's lock to expire";
+  if (wait?.for === "members") {
+    const remedy = frame.sides ? "Heal the network, or add a member" : "Restart, undrain or add a member";
+    return `the first assignment, which needs ${counted(wait.need, "member")} (min_members) and has ${wait.have}. ${remedy}`;
+  }
+  return wait?.for === "startup" ? "the end of the start-up wait" : "an owner";
 }
 
 function condition() {
@@ -368,7 +408,7 @@ function choose(member) {
 }
 
 /** The next text of a kind, so that two clicks give two things. */
-const next = (input) => (input.value = input.value.replace(/ ?(\d*)$/, (_, number) => ` ${Number(number || 1) + 1}`));
+const next = (input) => (input.value = input.value.replace(/\d*$/, (number) => (number ? BigInt(number) + 1n : " 2")));
 
 const acts = {
   before: () => choose(chosen - 1),
@@ -397,14 +437,21 @@ for (const [name, act] of Object.entries(forms)) {
 }
 
 const keys = {
-  ArrowUp: (by) => choose(chosen - by), ArrowDown: (by) => choose(chosen + by), " ": acts.play, c: acts.crash, x: acts.isolate, h: acts.heal,
+  ArrowUp: (by) => choose(chosen - by), ArrowDown: (by) => choose(chosen + by),
+  p: acts.play, c: acts.crash, x: acts.isolate, h: acts.heal, Escape: closeNotice,
 };
 
 /** Returns whether the focused element has its own use for a key. */
 function usesKey(element, key) {
   if (element === part("time")) return key.startsWith("Arrow");
   if (element.matches("input, select")) return true;
-  return key === " " && element.matches("button");
+  return key.startsWith("Arrow") && isReadingFooter(element);
+}
+
+/** Returns whether the footer has the focus, or no control has it and most of the map is scrolled away. */
+function isReadingFooter(focused) {
+  const { top, height } = map.getBoundingClientRect();
+  return focused.closest("footer") !== null || (focused === document.body && top + height / 2 < 0);
 }
 
 const hasModifier = (event) => event.ctrlKey || event.metaKey || event.altKey;
@@ -457,6 +504,7 @@ new ResizeObserver(onresize).observe(map);
 part("to-test").onclick = (event) => {
   event.preventDefault();
   part("test").scrollIntoView();
+  part("test").focus();
 };
 onhashchange = beginFromUrl;
 

@@ -11,7 +11,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 /** How long a condition may take to become true, in milliseconds. It allows for a busy machine. */
 const PATIENCE = 30_000;
 /** Chromium performs the default action of these keys only if the event has their code. */
-const KEY_CODES = { Enter: 13, " ": 32, ArrowLeft: 37, ArrowUp: 38, ArrowRight: 39, ArrowDown: 40 };
+const KEY_CODES = { Tab: 9, Enter: 13, " ": 32, ArrowLeft: 37, ArrowUp: 38, ArrowRight: 39, ArrowDown: 40 };
 const OPTIONS = [
   "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
   "--disable-component-update", "--disable-sync", "--remote-debugging-pipe",

@@ -11,6 +11,8 @@ import { Browser, until } from "./browser.mjs";
 const PAGE = pathToFileURL(process.env.PLAYGROUND_PAGE ?? join(import.meta.dirname, "../../../docs/playground.html"));
 const CLUSTER = "nodes=10&seed=7&shards=30";
 const WIDE = { width: 1440, height: 900 };
+const LAPTOP = { width: 1024, height: 700 };
+const PHONE = { width: 375, height: 667 };
 
 const browser = await Browser.start();
 after(() => browser.close());
@@ -111,7 +113,7 @@ test("the keys work without focus on the map, but not in a text field", async (t
   assert.match(await fragment(tab), /shards=30&\w+=crash:n2&\w+=cut:n3&\w+=heal&until=\w+$/);
 
   await tab.click("h1");
-  await tab.press(" ");
+  await tab.press("p");
   assert.match(await tab.text("#play"), /Pause/);
 });
 
@@ -189,12 +191,11 @@ test("the banner is red if the shards have no owner for lack of a quorum", async
 });
 
 test("the actions are on the first screen of a small laptop", async (t) => {
-  const size = { width: 1024, height: 700 };
-  const tab = await open(t, `${CLUSTER}&until=12s`, size);
+  const tab = await open(t, `${CLUSTER}&until=12s`, LAPTOP);
 
   for (const selector of ["#crash", "#heal", "#lock button", "#map"]) {
     const { right, bottom } = await tab.box(selector);
-    assert.ok(right <= size.width && bottom <= size.height, `${selector} ends at ${right}, ${bottom}`);
+    assert.ok(right <= LAPTOP.width && bottom <= LAPTOP.height, `${selector} ends at ${right}, ${bottom}`);
   }
 });
 
@@ -242,4 +243,117 @@ test("markup in messages, keys, locks and errors stays text", async (t) => {
   await tab.evaluate(() => begin("<i>x"));
   assert.match(await tab.text("#verdict"), /<i>x/);
   assert.equal(await italics(), 0);
+});
+
+test("the banner names what a new cluster waits for", async (t) => {
+  for (const [fault, reason] of [
+    ["crash:n1", /a new cluster waits for all its voters.*Restart n1\./],
+    ["cut:n1", /a new cluster waits for all its voters.*Heal the network\./],
+    ["crash:n8", /needs 10 members \(min_members\) and has 9/],
+  ]) {
+    const tab = await open(t, `${CLUSTER}&1ms=${fault}&until=20s`);
+    assert.match(await tab.text("#verdict"), reason);
+    assert.doesNotMatch(await tab.text("#verdict"), /majority/);
+  }
+});
+
+test("the banner does not say that a member leads without a quorum", async (t) => {
+  const tab = await open(t, `${CLUSTER}&until=10s`);
+  const [leader] = await tab.evaluate(() => frame.leads);
+  const crashes = [1, 2, 3, 4, 5].filter((voter) => voter !== leader).slice(0, 3).map((voter) => `10s=crash:n${voter}`);
+
+  await setFragment(tab, `${CLUSTER}&${crashes.join("&")}&until=10001ms`);
+
+  await until("the quorum is lost", async () => (await tab.text("#verdict")).includes("No quorum"));
+  assert.match(await tab.text("#verdict div"), new RegExp(`^n${leader} cannot renew its lease`));
+});
+
+test("P pauses while a button has the focus", async (t) => {
+  const tab = await open(t, CLUSTER);
+
+  await tab.click("#crash");
+  await tab.press("p");
+
+  assert.match(await fragment(tab), /shards=30&\w+=crash:n1&until=\w+$/);
+});
+
+test("the notice of an idle run leaves the controls visible, and can be closed", async (t) => {
+  const tab = await open(t, `${CLUSTER}&until=59s`, LAPTOP);
+
+  await tab.click("#play");
+  await until("the notice appears", () => tab.text("#notice"));
+  assert.ok((await tab.box("#notice")).bottom <= (await tab.box("#verdict")).top);
+
+  await tab.click("#notice button");
+  assert.equal(await tab.text("#notice"), "");
+  assert.match(await tab.text("#play"), /Play/);
+});
+
+test("the arrow keys scroll the footer", async (t) => {
+  const scrolled = (tab) => tab.evaluate(() => scrollY);
+  const clickText = (tab) => tab.click("#keys");
+  const scrollDown = (tab) => tab.evaluate(() => document.querySelector("#test").scrollIntoView());
+
+  for (const enterFooter of [clickText, scrollDown]) {
+    const tab = await open(t, `${CLUSTER}&until=1s`, LAPTOP);
+    await tab.press("ArrowDown");
+    await enterFooter(tab);
+    const before = await scrolled(tab);
+
+    await tab.press("ArrowUp");
+
+    assert.equal(await tab.text("#name"), "n2");
+    await until("the page scrolls", async () => (await scrolled(tab)) < before);
+  }
+});
+
+test("Tab continues in the footer after the link to it", async (t) => {
+  const tab = await open(t, `${CLUSTER}&until=1s`);
+
+  await tab.click("#to-test");
+  await tab.press("Tab");
+
+  assert.equal(await tab.text(":focus"), "simulator guide");
+});
+
+test("every banner fits without moving the controls", async (t) => {
+  const runs = ["until=1s", "8s=cut:n9..n10&until=9s", "1ms=crash:n1&1ms=cut:n2&until=1s", "1ms=cut:n8&until=15s"];
+  const isClipped = ({ scrollHeight, clientHeight } = document.querySelector("#verdict")) => scrollHeight > clientHeight;
+
+  for (const size of [LAPTOP, PHONE]) {
+    const tops = new Set();
+    for (const run of runs) {
+      const tab = await open(t, `${CLUSTER}&${run}`, size);
+      tops.add((await tab.box("#play")).top);
+      assert.ok(!(await tab.evaluate(isClipped)), `${run} at ${size.width} px`);
+    }
+    assert.equal(tops.size, 1, `Play is at ${[...tops]}`);
+  }
+});
+
+test("a phone shows the banner together with the actions", async (t) => {
+  const tab = await open(t, `${CLUSTER}&until=1s`, PHONE);
+
+  await tab.click("#crash");
+
+  const { top, bottom } = await tab.box("#verdict");
+  assert.ok(top >= 0 && bottom <= (await tab.box("#crash")).top, `the banner is at ${top} to ${bottom}`);
+});
+
+test("a form counts up its text after each use", async (t) => {
+  const tab = await open(t, `${CLUSTER}&until=1s`);
+
+  for (const [text, next] of [["42", "43"], ["hello", "hello 2"], ["hello 9", "hello 10"]]) {
+    await tab.type("#say input", text);
+    await tab.press("Enter");
+    assert.equal(await tab.evaluate(() => document.querySelector("#say input").value), next);
+  }
+});
+
+test("the printed command names the run and the time of the pause", async (t) => {
+  const tab = await open(t, `${CLUSTER}&until=2s`);
+
+  await tab.click("#crash");
+
+  assert.equal(await tab.text("#again"), `bruit-sim run '${CLUSTER}&2001ms=crash:n1&until=2001ms'`);
 });
