@@ -180,14 +180,26 @@ mod tests {
     // Rule D19.
     #[test]
     fn view_is_stale_whenever_an_isolation_hides_a_transient_value() {
-        let mut lan = Lan::new(5);
+        // A small cluster has a short suspicion timeout, and the phase of the probes decides the first verdict.
+        for members in [2, 3] {
+            for (start, length) in [(0, 3_000), (300, 3_000), (600, 3_000), (0, 10_000)] {
+                isolate_a_reader(members, start, length);
+            }
+        }
+        assert_eq!(isolate_a_reader(5, 0, 60_000), (Some(Staleness::Isolated), 0));
+    }
+
+    /// Isolates member 1 after `start` ms for `length` ms. Returns its staleness and its number of values at the end.
+    fn isolate_a_reader(members: u64, start: u64, length: u64) -> (Option<Staleness>, usize) {
+        let mut lan = Lan::new(members);
         assert_eq!(lan.nodes[&1].staleness(lan.now), Some(Staleness::Syncing));
         lan.run(15_000);
-        for id in 2..=5 {
+        for id in 2..=members {
             lan.command(id, Command::Write(vec![Write::put("svc", "up").transient()]));
         }
-        lan.run(1_000);
+        lan.run(1_000 + start);
 
+        let all = lan.nodes.len() - 1;
         let observe = |lan: &mut Lan, millis: u64| {
             let states = (0..millis / 100).map(|_| {
                 lan.run(100);
@@ -195,16 +207,17 @@ mod tests {
             });
             let states = Vec::from_iter(states);
             assert!(
-                states.iter().all(|(staleness, values)| staleness.is_some() || *values == 4),
+                states.iter().all(|(staleness, values)| staleness.is_some() || *values == all),
                 "{states:?}"
             );
-            states.last().copied()
+            states[states.len() - 1]
         };
 
-        lan.set_broken_links((2..=5).map(|other| (1, other)));
-        assert_eq!(observe(&mut lan, 60_000), Some((Some(Staleness::Isolated), 0)));
+        lan.set_broken_links((2..=members).map(|other| (1, other)));
+        let isolated = observe(&mut lan, length);
         lan.set_broken_links([]);
-        assert_eq!(observe(&mut lan, 30_000), Some((None, 4)));
+        assert_eq!(observe(&mut lan, 30_000), (None, all));
+        isolated
     }
 
     // Rule D19.

@@ -198,6 +198,7 @@ pub(crate) enum Request {
         ttl_ms: Option<u64>,
     },
     /// Sends a request to the owner of a key, and replies with `ShardResponse`.
+    #[expect(clippy::enum_variant_names, reason = "the protocol calls it `shard_request`")]
     ShardRequest {
         set: String,
         key: Bytes,

@@ -12,7 +12,10 @@ warnings.simplefilter("ignore", DeprecationWarning)
 agent = bruit.Agent("agent.sock")
 with agent.lock("job") as lock:
     if os.fork() == 0:
-        agent.put("child", b"works")
+        try:
+            lock.token()
+        except RuntimeError:
+            agent.put("child", b"works")
         sys.exit()
     os.wait()
     print(agent.get("child").value, agent.try_acquire("job"), lock.token() is not None)
@@ -65,7 +68,7 @@ class ConcurrencyTest(AgentTest):
                 time.sleep(0.05)
             self.assertEqual(reader.result(TIMEOUT), [])
 
-    def test_a_forked_child_can_make_calls_and_does_not_release_the_lock(self) -> None:
+    def test_a_forked_child_can_make_calls_but_neither_holds_nor_releases_the_lock(self) -> None:
         read_until(self.spawn_python(FORKS), "b'works' None True")
 
     def test_an_open_block_does_not_prevent_the_exit(self) -> None:

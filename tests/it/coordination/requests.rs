@@ -204,7 +204,7 @@ fn datagrams_follow_the_mtu_of_their_path_in_both_directions() -> Checked {
         service.sim.set_network(NetworkConfig::uniform(link))?;
         service.sim.run_for(millis(1_500))?;
 
-        let before = service.node(SENDER).stats().clone();
+        let before = *service.node(SENDER).stats();
         for key in 0..40 {
             service.send(SENDER, key, 65_000)?;
             service.sim.run_for(millis(3))?;

@@ -82,8 +82,9 @@ impl Subsystems {
         }
 
         let peers = self.membership.peers();
-        let is_silent = now.since(peers.last_received()) > isolation_timeout(config);
-        if is_silent && self.expected_senders(last_event).next().is_some() || self.is_unanswered(config) {
+        if peers.is_silent(now) && self.expected_senders(last_event).next().is_some()
+            || self.is_unanswered(config)
+        {
             return Some(Staleness::Isolated);
         }
 

@@ -14,7 +14,7 @@ use bruit::core::election::Leadership::{Following, Leading};
 use bruit::core::quorum::{Listed, NodeStatus, RosterChange, RosterVersion, Seat};
 use bruit::data::{Recovery, RegisterReport, RegisterState};
 use bruit::diagnostics::Node;
-use bruit::errors::{AdminError, Rejected};
+use bruit::errors::{AdminError, LockWait, Rejected};
 use bruit::internal::health::registers::describe;
 
 use crate::base::label::{harmless, quoted};
@@ -178,9 +178,12 @@ impl RequestHandler {
         let usage =
             is_from_leader.then(|| self.bruit.admin().within(REPORT_TIMEOUT).register_usage().ok()).flatten();
         let keys = report.as_ref().map(|report| self.key_counts(report)).unwrap_or_default();
-        Reply::RegisterStatus(
-            self.bruit.read(|node| RegisterStatusView::new(node, &state, (report.as_ref(), usage), &keys)),
-        )
+        Reply::RegisterStatus(self.bruit.read(|node| {
+            let now = self.bruit.clock().now();
+            let wait =
+                (state == RegisterState::NoLeader).then(|| LockWait::for_leader(node, &self.voters, now));
+            RegisterStatusView::new(node, &state, (report.as_ref(), usage), &keys).with_wait(wait.flatten())
+        }))
     }
 
     /// Asks each member that has a copy for its size, by which an operator can tell two histories apart.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bruit::core::store::Value;
-use bruit::core::{Expect, Node, Staleness, Write};
+use bruit::core::{Expect, Staleness, Write};
 use bruit::membership::LiveView;
 
 use crate::base::bytes::Bytes;
@@ -53,21 +53,7 @@ impl RequestHandler {
         let value: Arc<[u8]> =
             value.to_vec().ok_or_else(|| Refusal::invalid("the value is not hexadecimal"))?.into();
         let subscription = caller.subscribe()?;
-
-        // The end of this connection would delete a value that was meant to stay.
-        let is_permanent =
-            |node: &Node| node.store().get(node.id(), key).is_some_and(|value| value.life.is_none());
-        if self.bruit.read(is_permanent) {
-            let text = format!("{} has a permanent value in this member's map; delete it first", quoted(key));
-            return Err(Refusal::new(Code::Conflict, text));
-        }
-
-        let mut all = self.publications.lock();
-        self.bruit
-            .write([Write::put(key, &*value).transient()])
-            .map_err(|rejected| self.refusal_for(&rejected))?;
-        all.entry(key.to_owned()).or_default().push(Arc::clone(&value));
-        drop(all);
+        self.add_publication(key, &value)?;
 
         let replied = caller.reply(Reply::Published {}).map_err(Refusal::from);
         let ended = replied.and_then(|()| match ttl {
@@ -76,6 +62,30 @@ impl RequestHandler {
         });
         self.withdraw(key, &value);
         ended.map(|()| Reply::Ended {})
+    }
+
+    /// Writes a transient value, unless the key has a permanent one, which the end of the publication would delete.
+    fn add_publication(&self, key: &str, value: &Arc<[u8]>) -> Result<(), Refusal> {
+        let mut all = self.publications.lock();
+        let current = self.bruit.read(|node| {
+            node.store().get(node.id(), key).map(|current| (current.version, current.life.is_none()))
+        });
+        let expect = match current {
+            None => Expect::Nothing,
+            Some((version, false)) => Expect::Version(version),
+            Some((_, true)) => {
+                let text =
+                    format!("{} has a permanent value in this member's map; delete it first", quoted(key));
+                return Err(Refusal::new(Code::Conflict, text));
+            }
+        };
+
+        // The condition protects a permanent value that an operator writes at this moment.
+        self.bruit
+            .write([Write::put(key, &**value).transient().expect(expect)])
+            .map_err(|rejected| self.refusal_for(&rejected))?;
+        all.entry(key.to_owned()).or_default().push(Arc::clone(value));
+        Ok(())
     }
 
     /// Replaces a value with the latest one that another client still publishes, or deletes its key.

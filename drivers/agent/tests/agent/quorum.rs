@@ -81,6 +81,21 @@ fn permanent_leave_removes_the_member_from_the_voters() {
 }
 
 #[test]
+fn health_and_register_status_name_the_wait_of_a_new_cluster() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let options = ["--voters", "a,b", "--preset", "wan"];
+    let a = Agent::start_with_args(dir.path(), "a", &[], &options);
+    let _b = Agent::start_with_args(dir.path(), "b", &[&a.addr], &options);
+
+    for command in [&["health"][..], &["register", "status"]] {
+        wait_until("the wait and its remaining time", || {
+            let text = String::from_utf8_lossy(&a.cli(command).stdout).into_owned();
+            (text.contains("new voters wait for members") && text.contains("another")).then_some(())
+        });
+    }
+}
+
+#[test]
 fn status_check_fails_until_all_voters_have_started() {
     let dir = tempfile::tempdir().expect("a directory");
     let a = Agent::start_with_args(dir.path(), "a", &[], &["--voters", "a,b,c"]);

@@ -135,7 +135,6 @@ impl Lock {
     ///
     /// Returns false if no leader has confirmed the release within a lease, or half of the TTL if that is less. The
     /// member then keeps trying, and the lock expires at the latest.
-    #[expect(clippy::must_use_candidate, reason = "the wait is useful without its result")]
     pub fn release(self) -> bool {
         let release = self.inner.release();
         let is_confirmed = |driver: &Driver| release.is_confirmed(driver);

@@ -31,7 +31,9 @@ class Connection:
         try:
             self._socket.setblocking(False)
             self._socket.connect(path)
-        except BaseException:
+        except BaseException as error:
+            if isinstance(error, OSError) and error.errno is not None:
+                error.filename = path
             self._socket.close()
             raise
 

@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import math
+import os
 import sys
 import time
 from contextlib import closing, suppress
@@ -58,6 +59,7 @@ class Lock:
         self.fence = {"lock": options.name, "token": grant.token}
         self._connection = connection
         self._grant = grant
+        self._pid = os.getpid()
         self._deadline = deadline
         self._watchdog = math.inf if options.watchdog_ms is None else options.watchdog_ms / 1000
         self._watchdog_deadline = now() + self._watchdog
@@ -77,6 +79,9 @@ class Lock:
 
         Each call restarts the watchdog.
         """
+        # A forked child would not learn that its parent has released the lock.
+        if self._pid != os.getpid():
+            raise RuntimeError("lock used after a fork; create it in the child process")
         if self._remaining() == 0:
             return None
         self._watchdog_deadline = now() + self._watchdog

@@ -33,7 +33,7 @@ class Snapshot(dict[str, Entry]):
 
 
 def encode(value: bytes) -> dict[str, str]:
-    return {"hex": value.hex()}
+    return {"hex": memoryview(value).hex()}
 
 
 def decode(value: dict[str, str]) -> bytes:

@@ -19,7 +19,7 @@ pub(in crate::membership::swim) struct Health {
     score: u8,
     /// The time of the last valid datagram from a member.
     last_received: Time,
-    /// When the latest isolation has ended.
+    /// When the latest [silence](Self::is_silent) has ended.
     reconnected_at: Option<Time>,
     /// The time of the last event of any kind.
     last_event: Time,
@@ -27,6 +27,8 @@ pub(in crate::membership::swim) struct Health {
     slack: Duration,
     /// The time without incoming datagrams after which this node considers itself isolated (rule B6).
     isolation_timeout: Duration,
+    /// The shortest suspicion timeout, or `isolation_timeout` if that is shorter.
+    silence_timeout: Duration,
     /// The upper bound of `score`.
     score_max: u8,
 }
@@ -47,6 +49,7 @@ impl Health {
             last_event: now,
             slack,
             isolation_timeout,
+            silence_timeout: suspicion_min(config, 2).min(isolation_timeout),
             score_max,
         }
     }
@@ -102,10 +105,10 @@ impl Health {
     /// Records a valid datagram from a member. Returns whether it ends a period of isolation.
     pub(in crate::membership::swim) fn on_received(&mut self, now: Time) -> bool {
         let was_isolated = self.is_isolated(now);
-        self.last_received = now;
-        if was_isolated {
+        if self.is_silent(now) {
             self.reconnected_at = Some(now);
         }
+        self.last_received = now;
         was_isolated
     }
 
@@ -122,6 +125,12 @@ impl Health {
     /// B6).
     pub(in crate::membership::swim) fn is_isolated(&self, now: Time) -> bool {
         now.since(self.last_received) > self.isolation_timeout
+    }
+
+    /// Returns whether this node has received nothing for so long that it may mark running members Down. In a
+    /// small cluster, that happens before it counts as isolated (rule D19).
+    pub(in crate::membership::swim) fn is_silent(&self, now: Time) -> bool {
+        now.since(self.last_received) > self.silence_timeout
     }
 
     /// Returns the time until which an isolated node marks no member Down (rule B6). That time is limited to
