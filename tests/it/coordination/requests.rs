@@ -83,6 +83,15 @@ impl Service {
         self.sim.command(from, Command::Request(ShardRequest::new(SET, key.to_le_bytes(), vec![7; bytes])))
     }
 
+    /// Sends twenty long requests in quick succession, and lets them end.
+    fn send_burst(&mut self) -> Checked {
+        for key in 0..20 {
+            self.send(SENDER, key, 65_000)?;
+            self.sim.run_for(millis(3))?;
+        }
+        self.sim.run_for(millis(100))
+    }
+
     /// Sends requests at a constant rate, and writes a register each second. Returns the sender's counters.
     fn run_load(&mut self, bytes: usize, per_second: u32, seconds: u32) -> Result<RequestStats, Violation> {
         for number in 0..per_second * seconds {
@@ -174,7 +183,7 @@ fn requests_to_many_owners_fill_a_thin_uplink_without_flooding_it() -> Checked {
     service.sim.apply(Op::OpenShards { name: "spread".into(), count: 64, min_members: 1, ttl: None })?;
     service.sim.command(SENDER, Command::OpenShards(ShardSet::new("spread", 64).weight(0)))?;
     service.sim.run_for(secs(20))?;
-    service.sim.apply(Op::LinkRate { node: SENDER, kbit: KBIT, queue_bytes: 5_000 })?;
+    service.sim.set_uplink_rate(SENDER, KBIT, 5_000)?;
 
     let capacity = capacity(KBIT, BYTES);
     for number in 0..2 * capacity * 30 {
@@ -204,12 +213,10 @@ fn datagrams_follow_the_mtu_of_their_path_in_both_directions() -> Checked {
         service.sim.set_network(NetworkConfig::uniform(link))?;
         service.sim.run_for(millis(1_500))?;
 
+        // The first burst lets the channel find the size.
+        service.send_burst()?;
         let before = *service.node(SENDER).stats();
-        for key in 0..40 {
-            service.send(SENDER, key, 65_000)?;
-            service.sim.run_for(millis(3))?;
-        }
-        service.sim.run_for(millis(100))?;
+        service.send_burst()?;
 
         let sender = service.node(SENDER);
         let stats = sender.stats();

@@ -19,12 +19,13 @@ impl Check<CheckContext<'_>> for Sealed {
         let Some(node) = cx.node(from) else { return Ok(()) };
         cx.count_evaluation();
 
-        let is_long = bytes.len() > node.config().mtu.into();
-        let plain = node.keyring().filter(|_| is_long).and_then(|keyring| keyring.open(bytes).ok());
-        let mtu = mtu::limit_for(plain.as_deref().unwrap_or(bytes), node.config());
-        if bytes.len() > mtu {
-            let text = format!("an encrypted datagram has {} bytes, above the mtu of {mtu}", bytes.len());
-            return cx.fail(from, text);
+        if bytes.len() > node.config().mtu.into() {
+            let plain = node.keyring().and_then(|keyring| keyring.open(bytes).ok());
+            let mtu = mtu::limit_for_content(plain.as_deref().unwrap_or(bytes), node.config());
+            if bytes.len() > mtu {
+                let text = format!("an encrypted datagram has {} bytes, above the mtu of {mtu}", bytes.len());
+                return cx.fail(from, text);
+            }
         }
 
         let must_encrypt = node.keyring().is_some_and(|keyring: &Keyring| !keyring.accepts_unencrypted());

@@ -19,6 +19,10 @@ const PAUSE: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(
 /// keeps its short datagrams.
 const DATAGRAMS_PER_WINDOW: usize = 4;
 
+/// A probe follows at least this many frames without a loss. A lossy path is faster with short datagrams, because
+/// each lost one costs the window less.
+const CLEAN_FRAMES: u64 = 256;
+
 /// Markers wrap around, so one that is half of their range ahead of another counts as earlier.
 pub(super) const fn is_at_or_after(marker: u32, other: u32) -> bool {
     marker.wrapping_sub(other) < u32::MAX / 2
@@ -47,6 +51,8 @@ pub(super) struct PathMtu {
     /// The latest probe for the next size.
     probe: Option<Probe>,
     attempts: [Attempts; SIZES.len()],
+    /// The number of frames that the channel had sent at its latest loss.
+    sent_at_loss: u64,
 }
 
 impl PathMtu {
@@ -56,9 +62,10 @@ impl PathMtu {
         SIZES[..self.confirmed].last().map(|size| share.min(*size))
     }
 
-    /// Returns the size of the probe that is due. The window must be large enough to gain from it.
-    pub(super) fn due_probe(&self, window: usize, now: Time) -> Option<u16> {
-        let size = *SIZES.get(self.confirmed)?;
+    /// Returns the size of the probe that is due. The window must be large enough to gain from it. `sent` counts
+    /// the channel's frames.
+    pub(super) fn due_probe(&self, window: usize, sent: u64, now: Time) -> Option<u16> {
+        let size = *SIZES.get(self.confirmed).filter(|_| sent >= self.sent_at_loss + CLEAN_FRAMES)?;
         let useful_from = usize::from(SIZES[0]) * DATAGRAMS_PER_WINDOW * (self.confirmed + 1);
         let is_in_flight = self.probe.is_some_and(|probe| !probe.is_overtaken);
         (!is_in_flight && window >= useful_from && now >= self.attempts[self.confirmed].next_at)
@@ -84,7 +91,8 @@ impl PathMtu {
     }
 
     /// Returns to the setting until a probe has confirmed the size again, because the path may have shrunk.
-    pub(super) const fn on_loss(&mut self) {
+    pub(super) const fn on_loss(&mut self, sent: u64) {
+        self.sent_at_loss = sent;
         if self.confirmed > 0 {
             self.confirmed = 0;
             self.probe = None;
