@@ -4,7 +4,7 @@
 class RefusedError(Exception):
     """The agent has refused a request. Match on `code`, because the text may change.
 
-    After a `conflict` of the registers' `write`, `key` names the register or prefix whose condition has failed.
+    After a `conflict` of `Registers.write`, `key` names the register or prefix whose condition has failed.
     """
 
     def __init__(self, code: str, text: str, key: str | None = None) -> None:
