@@ -179,10 +179,8 @@ impl RequestHandler {
             is_from_leader.then(|| self.bruit.admin().within(REPORT_TIMEOUT).register_usage().ok()).flatten();
         let keys = report.as_ref().map(|report| self.key_counts(report)).unwrap_or_default();
         Reply::RegisterStatus(self.bruit.read(|node| {
-            let now = self.bruit.clock().now();
-            let wait =
-                (state == RegisterState::NoLeader).then(|| LockWait::for_leader(node, &self.voters, now));
-            RegisterStatusView::new(node, &state, (report.as_ref(), usage), &keys).with_wait(wait.flatten())
+            let wait = LockWait::for_leader(node, &self.voters, self.bruit.clock().now());
+            RegisterStatusView::new(node, &state, (report.as_ref(), usage), &keys).with_wait(&state, wait)
         }))
     }
 
