@@ -21,9 +21,9 @@ const ROUND_MIN: Duration = Duration::from_millis(400);
 const ROUND_MAX: Duration = Duration::from_secs(5);
 
 /// A limit starts after this many rounds in a row, each of which has lost one in `FLOOD_ONE_IN` bytes, on the
-/// paths to `FLOOD_PEERS` members. The windows handle anything less.
-const FLOOD_ROUNDS: u8 = 2;
-const FLOOD_ONE_IN: u64 = 6;
+/// paths to `FLOOD_PEERS` members. The windows handle anything less, such as a burst that overflows a short queue.
+const FLOOD_ROUNDS: u8 = 4;
+const FLOOD_ONE_IN: u64 = 4;
 const FLOOD_PEERS: usize = 3;
 /// Less is enough to lower an existing limit.
 const LOSSY_ONE_IN: u64 = 12;
@@ -32,7 +32,7 @@ const LOSSY_PEERS: usize = 2;
 /// A lossy round lowers the limit to the goodput, and at least by one part in this many.
 const REDUCTION_ONE_IN: u64 = 8;
 /// The nth round without losses raises the limit by n parts in this many, up to `GROWTH_STEPS_MAX`.
-const GROWTH_ONE_IN: u64 = 256;
+const GROWTH_ONE_IN: u64 = 64;
 const GROWTH_STEPS_MAX: u64 = 128;
 /// Bytes per second. At this rate, a round still ends before `ROUND_MAX`.
 const RATE_MIN: u64 = 8_000;
