@@ -173,7 +173,12 @@ impl<'a> Agent<'a> {
         ignore_disconnect(self.stream.set_read_timeout(within))
             .map_err(|error| connection_failure(&error, within))?;
         let mut line = String::new();
-        self.reader.read_line(&mut line).map_err(|error| connection_failure(&error, within))?;
+        match self.reader.read_line(&mut line) {
+            // An agent that closes the connection with an unread request resets it.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => line.clear(),
+            Err(error) => return Err(connection_failure(&error, within)),
+            Ok(_) => {}
+        }
         if line.is_empty() {
             let text = "the agent closed the connection without a response; it may have stopped";
             return Err(Failure::NoAgent(text.to_owned()));
